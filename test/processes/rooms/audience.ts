@@ -36,6 +36,11 @@ export class Listener {
     return this.stays.find((stay) => stay.from <= from && stay.to >= to)?.node;
   }
 
+  /** Returns how many connections of the client have ended between `from` and `to`. */
+  lostDuring(from: number, to: number): number {
+    return this.stays.filter((stay) => from <= stay.to && stay.to <= to).length;
+  }
+
   async stop(): Promise<void> {
     this.#client?.close();
     await this.#client?.closed;

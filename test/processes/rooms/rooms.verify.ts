@@ -196,12 +196,8 @@ function check(
     const { number, node, room, from, to, connections, unknown } = publication;
     const inRoom = listeners.filter((listener) => listener.room === room);
     const reached = inRoom.filter(({ received }) => received.has(number)).length;
-    // `connections` also counts clients that lost their connection while the message was on its way to them.
-    const lost = inRoom.filter((each) =>
-      !each.received.has(number) && each.stays.some((stay) =>
-        stay.from <= to && stay.to < to + ARRIVAL_MS
-      )
-    ).length;
+    // `connections` also counts connections that ended while the message was on its way.
+    const lost = inRoom.reduce((sum, each) => sum + each.lostDuring(from - ARRIVAL_MS, to + ARRIVAL_MS), 0);
     if (connections > reached + lost) {
       problems.push(
         `${number}: ${connections} reported, ${reached} + ${lost} reached`,
