@@ -19,10 +19,10 @@
  *   renew      8                                         the client's authorization expires soon: the client
  *                                                        answers with a `renewal`
  *   long       9 | bytes u32                             a long message follows, during which the node is silent
- *   publication 10 | format u8 | time u48 | channel | connectionId | userId | payload
- *                                                        a message that was published in a channel. The three
- *                                                        texts follow their length u16. The ids are empty if a
- *                                                        server has published the message
+ *   publication 10 | format u8 | time u48 | origin u48 | number u48 | channel | connectionId | userId | payload
+ *                                                        a message to many clients: see `PublicationHead`. Each
+ *                                                        of the three texts follows its length u16. The ids are
+ *                                                        empty if a server has published the message
  *   removed   11 | channel                               the client is no longer subscribed to the channel,
  *                                                        and must not subscribe again by itself
  *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel
@@ -122,6 +122,7 @@ export const SENDER_BYTES = 12;
 const END_BYTES = 15;
 const CREDIT_BYTES = 17;
 const LONG_FRAME_BYTES = 5;
+const PUBLICATION_HEADER_BYTES = 20;
 const REQUEST_HEADER_BYTES = 23;
 const REPLY_HEADER_BYTES = 6;
 const FORMAT = { bytes: 0, text: 1, error: 2 } as const;
@@ -156,6 +157,21 @@ export interface MessageInfo {
   readonly userId: string | null;
   /** In milliseconds since the Unix epoch. */
   readonly time: number;
+}
+
+/** Identifies a publication in the whole cluster. */
+export interface PublicationId {
+  /** A random number that identifies the publishing node. It changes when the node restarts. */
+  readonly origin: number;
+  /** Counts the publications of that node, from 1. */
+  readonly number: number;
+}
+
+/** The fields of a `publication` frame before its payload. */
+export interface PublicationHead extends PublicationId {
+  /** Empty for a broadcast or a message to a user, which the application gets as an ordinary message. */
+  readonly channel: string;
+  readonly info: MessageInfo;
 }
 
 /** The result of sending one message to many connections. */
@@ -212,12 +228,7 @@ export type ToClient =
   | { readonly kind: "pong" }
   | { readonly kind: "renew" }
   | { readonly kind: "missed" }
-  | {
-    readonly kind: "publication";
-    readonly channel: string;
-    readonly info: MessageInfo;
-    readonly data: string | Bytes;
-  }
+  | PublicationHead & { readonly kind: "publication"; readonly data: string | Bytes }
   | { readonly kind: "removed"; readonly channel: string }
   | {
     readonly kind: "presence";
@@ -381,13 +392,19 @@ export function encodeLong(bytes: number): Bytes {
  * Returns the beginning of a `publication`. The payload must follow it. The node that publishes a message
  * encodes this once for the clients of all nodes.
  */
-export function encodePublicationHead(channel: string, info: MessageInfo, isText: boolean): Bytes {
+export function encodePublicationHead(
+  { origin, number, channel, info }: PublicationHead,
+  isText: boolean,
+): Bytes {
   const texts = [channel, info.connectionId ?? "", info.userId ?? ""].map(utf8);
-  const frame = headed(KIND.publication, texts.reduce((sum, { byteLength }) => sum + 2 + byteLength, 8));
+  const bytes = texts.reduce((sum, { byteLength }) => sum + 2 + byteLength, PUBLICATION_HEADER_BYTES);
+  const frame = headed(KIND.publication, bytes);
   const view = viewOf(frame);
   view.setUint8(1, isText ? FORMAT.text : FORMAT.bytes);
   setUint48(frame, 2, info.time);
-  let at = 8;
+  setUint48(frame, 8, origin);
+  setUint48(frame, 14, number);
+  let at = PUBLICATION_HEADER_BYTES;
   for (const text of texts) {
     view.setUint16(at, text.byteLength);
     frame.set(text, at + 2);
@@ -398,8 +415,8 @@ export function encodePublicationHead(channel: string, info: MessageInfo, isText
 
 /** Decodes a `publication`, or only its beginning. @throws FlotillaError `malformed` */
 export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publication" }> {
-  const view = viewOf(atLeast(frame, 14));
-  let at = 8;
+  const view = viewOf(frame);
+  let at = PUBLICATION_HEADER_BYTES;
   const next = (): string => {
     const start = at + 2;
     at = start + (start <= frame.byteLength ? view.getUint16(at) : 0);
@@ -408,6 +425,8 @@ export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publ
   const [channel, connectionId, userId] = [next(), next(), next()];
   return {
     kind: "publication",
+    origin: getUint48(frame, 8),
+    number: getUint48(frame, 14),
     channel,
     info: { connectionId: connectionId || null, userId: userId || null, time: getUint48(frame, 2) },
     data: dataIn(frame, at, 1),

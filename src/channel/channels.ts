@@ -1,13 +1,7 @@
 /**
  * See README.md. This folder may import lib, link, replica, directory, connection, router and client_protocol.
  */
-import {
-  decodePublication,
-  encodeMissed,
-  encodePresence,
-  encodePublicationHead,
-  encodeRemoved,
-} from "../client_protocol.ts";
+import { decodePublication, encodeMissed, encodePresence, encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
@@ -23,7 +17,7 @@ import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import type { Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { checkClose } from "../router/checks.ts";
-import { EVERYONE, Publisher } from "../router/publisher.ts";
+import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { Audiences, type ChannelPresence } from "./audiences.ts";
 import { ChannelRequests } from "./channel_requests.ts";
@@ -47,7 +41,7 @@ const channelAudience = (name: string): string => `c${name}`;
 const userAudience = (userId: string): string => `u${userId}`;
 
 export interface ChannelsContext {
-  readonly links: Pick<Links, "nodeId" | "register">;
+  readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   readonly directory: Pick<Directory, "localConnection" | "localConnections" | "lookup" | "resolve">;
   readonly router: Pick<ClusterRouter, "closeConnection">;
   /** The memory that messages may take while they wait for the clients of this node. */
@@ -62,11 +56,6 @@ export interface ChannelsContext {
   /** Resolves when this node knows the other nodes. Calls that need the other nodes wait until then. */
   readonly joined: () => Promise<void>;
 }
-
-/** Who publishes a message: one of this node's connections, or this node itself. */
-type Sender = Pick<MessageInfo, "connectionId" | "userId">;
-
-const SERVER: Sender = { connectionId: null, userId: null };
 
 /** The options with which a connection of this node subscribes. */
 export interface SubscribeOptions extends MemberOptions {
@@ -168,22 +157,16 @@ export class Channels {
     name: string,
     data: string | Uint8Array,
     options: ChannelPublishOptions = {},
-    sender: Sender = SERVER,
+    sender?: Sender,
   ): Promise<Published> {
     checkChannelName(name);
-    const isText = options?.messageType === undefined
-      ? typeof data === "string"
-      : options.messageType === "text";
-    const time = this.#context.clock.wallTime();
-    const head = encodePublicationHead(name, { ...sender, time }, isText);
-    return await this.#publish(channelAudience(name), data, options, head);
+    return await this.#publish({ audience: channelAudience(name), channel: name, sender }, data, options);
   }
 
   async #publish(
-    audience: string,
+    address: Address,
     data: string | Uint8Array,
     options: ChannelPublishOptions,
-    head?: Bytes,
   ): Promise<Published> {
     const { except, ...rest } = options ?? {};
     if (except !== undefined && !isConnectionId(except)) {
@@ -192,8 +175,8 @@ export class Channels {
         `cannot publish: except must be a connectionId, not ${shown(except)}`,
       );
     }
-    const nodesOf = (): string[] => this.#audiences.nodesOf(audience);
-    return await this.#publisher.publish({ audience, except, head }, data, nodesOf, rest);
+    const nodesOf = (): string[] => this.#audiences.nodesOf(address.audience);
+    return await this.#publisher.publish({ ...address, except }, data, nodesOf, rest);
   }
 
   // --- For servers ---
@@ -218,7 +201,7 @@ export class Channels {
     const connections = (): Promise<Member[]> => this.#listed(audience);
     return {
       userId,
-      publish: (data, options = {}) => this.#publish(audience, data, options),
+      publish: (data, options = {}) => this.#publish({ audience }, data, options),
       connections,
       close: async (code = 1000, reason = "") => {
         checkClose(code, reason);

@@ -5,7 +5,7 @@ import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { afterClose } from "./after_close.ts";
-import { Channel } from "./channel.ts";
+import { Channel, type ChannelFrame } from "./channel.ts";
 import { checkData } from "./checks.ts";
 import type {
   ClientClose,
@@ -18,6 +18,7 @@ import type {
 import { closeOf, type Dialler } from "./dialler.ts";
 import { isReachable, onNetworkChange } from "./network.ts";
 import { Requests } from "./requests.ts";
+import { SeenPublications } from "./seen_publications.ts";
 import { type Send, SendQueue } from "./send_queue.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
@@ -46,6 +47,7 @@ export class Client implements FlotillaClient {
   readonly #unsent: SendQueue;
   readonly #requests: Requests;
   readonly #channels = new Map<string, Channel>();
+  readonly #seen = new SeenPublications();
   #unsubscribe: Unsubscribe = () => {};
   /** The current connection. Undefined while there is none. */
   #connection: ServerConnection | undefined;
@@ -278,12 +280,20 @@ export class Client implements FlotillaClient {
       message: (data) => void this.#events.emit("message", data),
       stream: (stream) => this.#events.emit("stream", stream),
       request: (topic, data) => this.#answer(topic, data),
-      channel: (frame) => this.#channels.get(frame.channel)?.received(frame),
+      channel: (frame) => this.#received(frame),
       missed: () => {
         for (const channel of this.#channels.values()) channel.missed();
       },
       ended: (close) => this.#lost(connection, close),
     });
+  }
+
+  #received(frame: ChannelFrame): void {
+    if (frame.kind === "publication") {
+      if (!this.#seen.add(frame)) return;
+      if (frame.channel === "") return void this.#events.emit("message", frame.data);
+    }
+    this.#channels.get(frame.channel)?.received(frame);
   }
 
   #lost(connection: ServerConnection, close: ClientClose): void {

@@ -8,15 +8,16 @@
  *                 | length of the head | head | payload
  *   answer        number | how many connections the message was passed to
  *
- * The head is empty, or it is the beginning of a binary frame for SDK clients. In the second case, these clients
- * get the head and the payload together. So only the node that publishes has to encode the frame.
+ * Plain clients get the payload. SDK clients get the head and the payload together, as a `publication` frame
+ * of `client_protocol.ts`. So only the node that publishes has to encode that frame.
  */
+import { encodePublicationHead, type MessageInfo } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
-import { type Bytes, concatBytes } from "../lib/bytes.ts";
+import { type Bytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
@@ -41,19 +42,25 @@ export const EVERYONE = "";
 /** The longest name of an audience, in bytes of UTF-8. */
 const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
-const NO_HEAD: Bytes = new Uint8Array(0);
 /** How many publications to one node may wait for an answer. Further ones are not sent to that node. */
 const UNANSWERED_MAX = 10_000;
 /** How many milliseconds a publication waits before it checks again whether there is memory for it. */
 const PAUSE_MS = 1;
 
-/** Who gets a message, and in which form SDK clients get it. */
+/** Who publishes a message: one of this node's connections, or this node itself. */
+export type Sender = Pick<MessageInfo, "connectionId" | "userId">;
+
+const SERVER: Sender = { connectionId: null, userId: null };
+
+/** Who gets a message, and who has sent it. */
 export interface Address {
   readonly audience: string;
   /** The id of a connection that does not get the message. */
   readonly except?: string | undefined;
-  /** The beginning of the frame for SDK clients. Default: they get an ordinary message. */
-  readonly head?: Bytes | undefined;
+  /** The channel in which SDK clients get the message. Default: they get an ordinary message. */
+  readonly channel?: string;
+  /** Default: this node itself. */
+  readonly sender?: Sender | undefined;
 }
 
 type ResolvedAddress = { readonly audience: string; readonly except: string; readonly head: Bytes };
@@ -62,13 +69,10 @@ type ResolvedAddress = { readonly audience: string; readonly except: string; rea
 export type Receiver = Pick<LocalConnection, "connectionId" | "outbox">;
 
 export interface PublisherContext {
-  readonly links: Pick<Links, "nodeId" | "register">;
+  readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   /** Returns this node's own connections that belong to an audience. */
   readonly receivers: (audience: string) => Iterable<Receiver>;
-  /**
-   * Called once for each message, before the connections get it. `head` comes from the `Address` of the
-   * message.
-   */
+  /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
   readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
   /** The memory that messages may take while they wait for the clients of this node. */
   readonly memory: Pick<ClientMemory, "makeRoom">;
@@ -94,6 +98,8 @@ export class Publisher implements LinkService {
   #passing: Promise<number> | undefined;
   /** Limits the bytes of the publications that wait for `#passing`. */
   readonly #waiting: ByteBudget;
+  readonly #origin: number;
+  #lastNumber = 0;
   #stopped = false;
 
   /** Registers itself with the links, which must not have started. */
@@ -101,6 +107,7 @@ export class Publisher implements LinkService {
     this.#context = context;
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
+    this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
 
@@ -120,11 +127,11 @@ export class Publisher implements LinkService {
     const message = this.#message(data, options);
     // All nodes share this copy.
     const payload = new Uint8Array(message.payload);
-    const { audience, except = "", head = NO_HEAD } = address;
-    const to = { audience, except, head };
     const answers: Promise<number | undefined>[] = [];
     await this.#context.joined();
     this.#checkWanted(options.signal);
+    const head = this.#nextHead(address, message.text);
+    const to = { audience: address.audience, except: address.except ?? "", head };
     for (const nodeId of nodesOf()) {
       if (nodeId !== this.#context.links.nodeId) {
         answers.push(this.#ask(nodeId, to, message, payload, options.signal));
@@ -158,6 +165,11 @@ export class Publisher implements LinkService {
       throw refusal("too-large", `it has ${message.bytes} bytes, and messageBytesMax is ${messageBytesMax}`);
     }
     return message;
+  }
+
+  #nextHead({ channel = "", sender = SERVER }: Address, isText: boolean): Bytes {
+    const info = { ...sender, time: this.#context.clock.wallTime() };
+    return encodePublicationHead({ origin: this.#origin, number: ++this.#lastNumber, channel, info }, isText);
   }
 
   #checkWanted(signal: AbortSignal | undefined): void {
@@ -292,7 +304,7 @@ export class Publisher implements LinkService {
     const { audience, except, head } = copies.to;
     heard?.(audience, copies.data, head);
     // The length of a copy for an SDK client. The copies for other clients are a little shorter.
-    const copyBytes = copies.bytes + head.byteLength + 1 + MESSAGE_MEMORY_BYTES;
+    const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     let accepted = 0;
     let isDone = false;
     const done = (outcome: SendOutcome): void => {
@@ -332,10 +344,8 @@ class Copies {
   readonly to: ResolvedAddress;
   readonly #frame: () => Bytes;
   #framed: Bytes | undefined;
-  #envelope: ConnectionSink["envelope"];
-  #enveloped: Bytes | undefined;
 
-  /** `frame` returns the frame for SDK clients if there is a head. */
+  /** `frame` returns the frame for SDK clients. */
   constructor(data: string | Bytes, bytes: number, frame: () => Bytes, to: ResolvedAddress) {
     this.data = data;
     this.bytes = bytes;
@@ -344,12 +354,6 @@ class Copies {
   }
 
   for({ envelope }: ConnectionSink): string | Bytes {
-    if (envelope === undefined) return this.data;
-    if (this.to.head.byteLength > 0) return this.#framed ??= this.#frame();
-    if (typeof this.data === "string") return this.data;
-    if (this.#enveloped === undefined || envelope !== this.#envelope) {
-      [this.#envelope, this.#enveloped] = [envelope, envelope(this.data)];
-    }
-    return this.#enveloped;
+    return envelope === undefined ? this.data : this.#framed ??= this.#frame();
   }
 }

@@ -1,6 +1,14 @@
 /** Channels of the SDK while connections end and replies are late. Uses sockets in memory. */
 import { describe, expect, test } from "bun:test";
-import { encodeGoodbye, encodeReply, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import {
+  encodeGoodbye,
+  encodePublicationHead,
+  encodeReply,
+  type RequestFrame,
+  TOPIC,
+} from "../../src/client_protocol.ts";
+import { ORIGINS_MAX } from "../../src/client/seen_publications.ts";
+import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -114,4 +122,31 @@ test("a publication in a channel whose name is too long is refused, and reaches 
   expect(await codeOf(client.channel("x".repeat(300)).publish("hi"))).toBe("invalid-option");
   expect(socket.frames).toEqual([]);
   client.close();
+});
+
+describe("repeated publications", () => {
+  function broadcast(socket: FakeSocket, origin: number, number: number): void {
+    const info = { connectionId: null, userId: null, time: 0 };
+    const head = encodePublicationHead({ origin, number, channel: "", info }, true);
+    socket.say(concatBytes(head, utf8(`${origin}/${number}`)));
+  }
+
+  test("a client drops a publication unless its number is the highest so far from the publishing node", async () => {
+    const { client, socket, messages } = await connected();
+    for (const number of [5, 5, 4, 9]) broadcast(socket, 1, number);
+    broadcast(socket, 2, 1);
+    expect(messages).toEqual(["1/5", "1/9", "2/1"]);
+    client.close();
+  });
+
+  test("a client that has heard too many publishing nodes forgets the one that has been silent longest", async () => {
+    const { client, socket, messages } = await connected();
+    for (let origin = 1; origin <= ORIGINS_MAX; origin++) broadcast(socket, origin, 1);
+    broadcast(socket, 1, 2);
+    broadcast(socket, ORIGINS_MAX + 1, 1);
+    messages.length = 0;
+    for (const origin of [1, 3, 2]) broadcast(socket, origin, 1);
+    expect(messages).toEqual(["2/1"]);
+    client.close();
+  });
 });

@@ -1,11 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import {
-  decodeToClient,
-  encodeMessage,
-  encodePing,
-  encodePong,
-  encodeReply,
-} from "../../src/client_protocol.ts";
+import { decodeToClient, encodePing, encodePong, encodeReply } from "../../src/client_protocol.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { createCluster } from "../../src/create.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
@@ -125,7 +119,7 @@ describe("a node of the cluster", () => {
       unknown: 0,
     });
     expect(sinks.map(({ received }) => received)).toEqual([[text], [text], [text], [text, bytes]]);
-    expect(sdk.received.slice(-2)).toEqual([text, encodeMessage(bytes)]);
+    expect(sdk.messages).toEqual([text, bytes]);
     await expect(a.cluster.broadcast("", { nodeId: "d" })).rejects.toThrow('no node "d" is connected');
     await expect(a.cluster.broadcast(new Uint8Array(17_000_000))).rejects.toThrow("messageBytesMax");
     sim.hub.partition([["a", "b"], ["c"]]);

@@ -69,6 +69,7 @@ export class FakeSdk extends FakeSink {
     if (typeof data === "string") return void this.messages.push(data);
     const said = decodeToClient(data);
     if (said.kind === "message") return void this.messages.push(said.payload);
+    if (said.kind === "publication" && said.channel === "") return void this.messages.push(said.data);
     if (said.kind === "request") return this.#reply(said);
     if (!("stream" in said)) return;
     if (said.kind === "open") {

@@ -1,0 +1,23 @@
+import type { PublicationId } from "../client_protocol.ts";
+
+/** How many publishing nodes a client remembers. Each restart of a node counts as a new node. */
+export const ORIGINS_MAX = 1_000;
+
+/**
+ * Recognizes publications that arrive twice. This happens if a client gets a publication from one node, and
+ * then moves to a node that the publication has not reached yet.
+ */
+export class SeenPublications {
+  /** The latest number from each origin. One number is enough, because each origin's publications are in order. */
+  readonly #latest = new Map<number, number>();
+
+  /** Records a publication. Returns false if it, or a later one of the same origin, has arrived before. */
+  add({ origin, number }: PublicationId): boolean {
+    if (number <= (this.#latest.get(origin) ?? 0)) return false;
+    // Moves the origin to the end of the map, so that the origin that has been silent longest is evicted.
+    this.#latest.delete(origin);
+    this.#latest.set(origin, number);
+    if (this.#latest.size > ORIGINS_MAX) this.#latest.delete(this.#latest.keys().next().value as number);
+    return true;
+  }
+}

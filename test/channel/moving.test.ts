@@ -1,0 +1,46 @@
+/** An SDK client moves to another node while a publication is still on its way to that node. */
+import { expect, test } from "bun:test";
+import { type Cluster, connect, type Published, silentLogger } from "../../mod.ts";
+import { systemClock } from "../../src/lib/clock.ts";
+import { seededRandom } from "../../src/lib/random.ts";
+import { MemoryHub } from "../../transports/memory.ts";
+import { type ServedNode, serveNode } from "../support/served_node.ts";
+import { until } from "../support/until.ts";
+
+function startNode(hub: MemoryHub, nodeId: string): Promise<ServedNode> {
+  return serveNode(
+    { nodeId, transportType: hub.transport(nodeId), dev: true, raft: false, logger: silentLogger },
+    { authenticate: () => ({ userId: "ann", channels: { news: {} } }) },
+  );
+}
+
+test.each<[string, (cluster: Cluster, text: string) => Promise<Published>]>([
+  ["a publication in a channel", (cluster, text) => cluster.channel("news").publish(text)],
+  ["a message to its user", (cluster, text) => cluster.user("ann").publish(text)],
+  ["a broadcast", (cluster, text) => cluster.broadcast(text)],
+])("a client that moves to another node does not get %s twice", async (_, publish) => {
+  const hub = new MemoryHub({ clock: systemClock, random: seededRandom(1) });
+  await using a = await startNode(hub, "a");
+  await using b = await startNode(hub, "b");
+  await using c = await startNode(hub, "c");
+  // Node a takes no clients, so the clients of b can only move to c.
+  await a.cluster.drain();
+  const options = { logger: silentLogger };
+  // Because of this client, node c gets all publications from the beginning.
+  await using _otherTab = await connect(`${c.url}/ws`, options);
+  await using client = await connect(`${b.url}/ws`, options);
+  await until("two members", async () => (await a.cluster.channel("news").members()).length === 2);
+  const heard: unknown[] = [];
+  client.on("message", (data) => void heard.push(data));
+  client.channel("news").on("message", (data) => void heard.push(data));
+
+  hub.block("a", "c");
+  const first = publish(a.cluster, "first");
+  await until("the first message from node b", () => heard.length === 1);
+  await b.cluster.drain();
+  await until("the client on node c", () => client.nodeId === "c");
+  hub.heal();
+  await Promise.all([first, publish(a.cluster, "second")]);
+  await until("the second message", () => heard.includes("second"));
+  expect(heard).toEqual(["first", "second"]);
+});
