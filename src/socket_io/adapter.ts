@@ -62,7 +62,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   readonly #cluster: AdapterCluster;
   readonly #servers: LocalServers<Message>;
   readonly #events: SocketIoNamespace;
-  #id = "";
+  readonly #id: string;
   /** Functions that end the waiting for acknowledgements. Called when this server closes. */
   readonly #waits = new Set<() => void>();
   /** The number of servers that got the broadcast of which Socket.IO is just counting the acknowledgements. */
@@ -74,10 +74,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     this.#events = namespace;
     this.#cluster = cluster;
     this.#servers = servers;
-  }
-
-  override init(): void {
-    this.#id = this.#servers.join(this);
+    // This cannot wait for `init()`, which Socket.IO 4.8.1 and older never call.
+    this.#id = servers.join(this);
   }
 
   override close(): void {

@@ -311,6 +311,18 @@ describe("nodes", () => {
     await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
   });
 
+  test("an adapter gets events although nobody calls init(), as in Socket.IO 4.8.1 and older", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const heard: unknown[] = [];
+    const namespace = { name: "/", server: b.io, _onServerSideEmit: (args: unknown[]) => heard.push(args) };
+    const adapter = createAdapter(b.cluster)(namespace);
+    a.io.serverSideEmit("news", 1);
+    await a.io.sockets.adapter.serverCount();
+    await adapter.close();
+    expect(heard).toEqual([["news", 1]]);
+  });
+
   test("several servers in one process can share a node", async () => {
     await using servers = await three();
     const [a] = servers.all;
