@@ -112,9 +112,10 @@ export class LocalServers<Message> {
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
     this.#flush();
-    return this.#send([[sender, namespace, encoded]], timeoutMs).then((replies) =>
-      answersIn<Answer>(replies)
-    );
+    return this.#send([[sender, namespace, encoded]], timeoutMs).then((replies) => {
+      this.#logFailures("answers of other Socket.IO servers are missing", replies);
+      return answersIn<Answer>(replies);
+    });
   }
 
   #flush(): void {
@@ -123,14 +124,16 @@ export class LocalServers<Message> {
     this.#batchBytes = 0;
     if (batch.length === 0) return;
     void this.#send(batch, DELIVERY_MS).then((replies) => {
-      for (const { code, message } of replies.filter(isFailure)) {
-        // The node with the failed handler has logged the reason.
-        if (code === "handler-failed") continue;
-        this.#cluster.serving.logger.warn("events of Socket.IO for other servers were lost", {
-          reason: message,
-        });
-      }
+      this.#logFailures("events of Socket.IO for other servers were lost", replies);
     });
+  }
+
+  #logFailures(warning: string, replies: readonly Reply[]): void {
+    for (const { code, message } of replies.filter(isFailure)) {
+      // The node with the failed handler has logged the reason.
+      if (code === "handler-failed") continue;
+      this.#cluster.serving.logger.warn(warning, { reason: message });
+    }
   }
 
   /** Resolves with the replies and errors of all nodes. Never rejects. */

@@ -166,6 +166,16 @@ describe("sockets of other servers", () => {
     other.disconnect();
   });
 
+  test("fetchSockets() logs a warning if the answer of a node is too long", async () => {
+    const warnings: unknown[] = [];
+    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+    await using servers = await three({ logger });
+    const [a, b] = servers.all;
+    b.socket.data = Buffer.alloc(32 * 1_048_576);
+    expect(await a.io.fetchSockets()).toHaveLength(2);
+    expect(warnings).toContain("answers of other Socket.IO servers are missing");
+  });
+
   test("a server lets the sockets of all servers join and leave rooms, and disconnects them", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
