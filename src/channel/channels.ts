@@ -417,6 +417,7 @@ export class Channels {
 
   /** Returns the connections that belong to an audience. Asks the nodes that have some of them. */
   async #listed(audience: string): Promise<Member[]> {
+    await this.#context.joined();
     const members = new Map<string, Member>();
     const list = async (nodeId: string): Promise<void> => {
       for (let after: number | null = 0; after !== null;) {

@@ -369,6 +369,15 @@ describe("members", () => {
 });
 
 describe("users", () => {
+  test("a node that has just started closes the connections that a user has on other nodes", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    a.connect("1", Infinity, { userId: "ann" });
+    sim.hub.setFaults({ latencyMs: 20 });
+    const { cluster } = await sim.node("d");
+    expect(await sim.settle(cluster.user("ann").close())).toBe(1);
+  });
+
   test("all connections of a user can be listed, reached with one message, and closed", async () => {
     await using it = await world();
     const { sim, a, b, c } = it;
