@@ -95,6 +95,8 @@ export class Channels {
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   /** The SDK clients that want to know who joins and leaves, by channel. */
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
+  /** Set from the start of this node until it has met the other nodes. */
+  #joining: Promise<void> | undefined;
 
   /** Registers its services with the links, which must not have started. */
   constructor(context: ChannelsContext) {
@@ -123,7 +125,10 @@ export class Channels {
 
   start(): void {
     this.#audiences.start();
-    void this.#context.joined().then(() => this.#audiences.joined(), () => {});
+    this.#joining = this.#context.joined().then(() => {
+      this.#joining = undefined;
+      this.#audiences.joined();
+    }, () => {});
   }
 
   /** Whether this node knows the subscribers and members of all connected nodes. */
@@ -298,6 +303,12 @@ export class Channels {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
     this.#subscribe(connection, name, infoOf(options), options.presence === true);
+    await this.#confirmed();
+  }
+
+  /** Resolves when the other nodes know this node's subscriptions. A new node must first meet those nodes. */
+  async #confirmed(): Promise<void> {
+    if (this.#joining !== undefined) await this.#joining;
     await this.#audiences.confirmed();
   }
 
@@ -406,7 +417,7 @@ export class Channels {
     const connection = this.#context.directory.localConnection(connectionId);
     if (connection === undefined) throw noConnection(connectionId);
     this.#subscribe(connection, name, info, false);
-    await this.#audiences.confirmed();
+    await this.#confirmed();
   }
 
   #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {

@@ -53,6 +53,16 @@ describe("channels", () => {
     expect(bob.received).toEqual([new Uint8Array([1]), new Uint8Array([2])]);
   });
 
+  test("a subscriber on a node that has just started gets what is published after add() has resolved", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    sim.hub.setFaults({ latencyMs: 20 });
+    const d = await sim.node("d");
+    d.connect("dan");
+    await sim.settle(d.cluster.channel("news").add("dan"));
+    expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
+  });
+
   test("a publication in a channel without subscribers reaches nobody", async () => {
     await using it = await world();
     const { sim, a } = it;
