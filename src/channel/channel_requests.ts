@@ -36,7 +36,11 @@ export class ChannelRequests {
 
   /** Calls the handler `name` of a node, which may be this one. */
   async call(nodeId: string, name: string, args: unknown): Promise<unknown> {
-    if (nodeId === this.#nodeId) return await this.#handlers[name]?.(args);
+    if (nodeId === this.#nodeId) {
+      // The caller may be a listener of `join` or `leave`. The change that caused the event must finish first.
+      await Promise.resolve();
+      return await this.#handlers[name]?.(args);
+    }
     const answer = JSON.parse(
       String(await this.#requests.request(nodeId, name, JSON.stringify(args))),
     ) as Answer;

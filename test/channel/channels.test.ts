@@ -333,6 +333,22 @@ describe("members", () => {
     expect(joined).toEqual(["ann"]);
   });
 
+  test("a client that a listener of `join` removes has joined and then left, and no longer sees who joins", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    const events: string[] = [];
+    room.on("join", () => void room.remove("eve"));
+    for (const event of ["join", "leave"] as const) {
+      room.on(event, ({ connectionId }) => events.push(`${event} ${connectionId}`));
+    }
+    const eve = a.connectSdk("eve");
+    await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
+    a.connect("bob");
+    await sim.settle(room.add("bob"));
+    expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
+  });
+
   test("a member keeps its info when it is added again without info", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
