@@ -307,7 +307,8 @@ export class Publisher implements LinkService {
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
           accepted++;
           const copy = copies.for(outbox.sink);
-          outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, done, remainingMs);
+          // The copy has no deadline: the publisher is told now that this connection gets the message.
+          outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, done);
         } else (waiting ??= []).push(connection);
       }
       // Clients that subscribe from now on do not get the message. Otherwise, a client that reconnects could get

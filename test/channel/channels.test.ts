@@ -93,6 +93,21 @@ describe("channels", () => {
     expect(late.received).toEqual(texts.slice(1));
   });
 
+  test("a subscriber that stalls for ten seconds gets every publication that has counted it", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const bob = b.connect("bob", 0);
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("bob"));
+    for (const text of ["x".repeat(300_000), "waits in the outbox"]) {
+      expect(await sim.settle(room.publish(text))).toEqual({ connections: 1, unknown: 0 });
+    }
+    await sim.clock.advance(10_000);
+    bob.bytesPerMs = Infinity;
+    await sim.clock.advance(10);
+    expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
+  });
+
   test("a connection that was removed from a channel gets nothing more from it, and a second removal resolves with false", async () => {
     await using it = await world();
     const { sim, a, b } = it;
