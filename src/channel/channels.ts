@@ -333,7 +333,8 @@ export class Channels {
     const wasWanted = outbox.sink.removedFrom?.(name) === true;
     if (outbox.sink.envelope !== undefined && (wasSubscribed || wasWanted)) {
       const frame = encodeRemoved(name);
-      outbox.send(frame, frame.byteLength, () => {});
+      // A full outbox must not drop this frame, or the client would believe that it is still subscribed.
+      outbox.send(frame, frame.byteLength, () => {}, Infinity, false);
     }
     return wasSubscribed;
   }

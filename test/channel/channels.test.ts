@@ -108,6 +108,19 @@ describe("channels", () => {
     expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
   });
 
+  test("an SDK client learns of its removal even while its messages are dropped because it is slow", async () => {
+    await using it = await world({ slowConsumer: "drop" });
+    const { sim, a } = it;
+    const bob = a.connectSdk("bob", 0);
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("bob"));
+    while ((await sim.settle(room.publish("x".repeat(100_000)))).connections > 0) await sim.clock.advance(1);
+    await sim.settle(room.remove("bob"));
+    bob.bytesPerMs = Infinity;
+    await sim.clock.advance(10);
+    expect(bob.received.at(-1)?.[0]).toBe(KIND.removed);
+  });
+
   test("a connection that was removed from a channel gets nothing more from it, and a second removal resolves with false", async () => {
     await using it = await world();
     const { sim, a, b } = it;
