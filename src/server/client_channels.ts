@@ -20,6 +20,8 @@ export class ClientChannels {
   #identity: Identity;
   /** What the client may do, by action and channel. The oldest entry comes first. */
   readonly #rights = new Map<string, Promise<MemberOptions>>();
+  /** The checks for which publications wait, by channel. Undefined until the client publishes, to save memory. */
+  #publishChecks: Map<string, Promise<unknown>> | undefined;
   /** How many times rights were taken back. */
   #revocations = 0;
   /** The channels that the identity lists. The client may subscribe there. */
@@ -62,7 +64,7 @@ export class ClientChannels {
           throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
         }
         const message = decodePublish(data);
-        await this.#check("publish", message.channel);
+        await this.#checkPublishing(message.channel);
         const sender = { connectionId: this.#connectionId, userId: this.#identity.userId ?? null };
         return JSON.stringify(await channels.publish(message.channel, message.data, {}, sender));
       }
@@ -156,6 +158,19 @@ export class ClientChannels {
         if (this.#revocations === revocations) throw thrown;
       }
     }
+  }
+
+  /** Publications in one channel share a running check, so they stay in order if `authorize` is asked again. */
+  #checkPublishing(channel: string): Promise<unknown> {
+    const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();
+    let check = checks.get(channel);
+    if (check === undefined) {
+      check = this.#check("publish", channel);
+      checks.set(channel, check);
+      const forget = (): void => void checks.delete(channel);
+      check.then(forget, forget);
+    }
+    return check;
   }
 
   async #ask(action: Action, name: string): Promise<MemberOptions> {

@@ -1,7 +1,7 @@
 /** What a client may do in channels, when `authorize` answers late and credentials change. */
 import { describe, expect, test } from "bun:test";
 import type { ChannelAccess, Identity } from "../../mod.ts";
-import { encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import { encodePublish, encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { Expiry } from "../../src/server/expiry.ts";
@@ -43,7 +43,7 @@ async function world(
         ageMs: 0,
         sender: new Uint8Array(12),
         topic,
-        data: text,
+        data: data instanceof Uint8Array ? new Uint8Array(data) : text,
       };
       return channels.answer(frame);
     },
@@ -177,6 +177,19 @@ describe("new credentials", () => {
     maySee = false;
     await it.sim.settle(it.channels.renewed({}));
     expect(await it.members("room:1")).toEqual([]);
+  });
+
+  test("publications keep their order if new credentials arrive while authorize decides", async () => {
+    await using it = await world(async () => {
+      await sleep(it.node.clock, 10);
+      return true;
+    });
+    await it.sim.settle(it.node.cluster.channel("news").add("alice"));
+    const first = it.request(TOPIC.publish, encodePublish("news", "1"));
+    await it.channels.renewed({});
+    const second = it.request(TOPIC.publish, encodePublish("news", "2"));
+    await it.sim.settle(Promise.all([first, second]));
+    expect(it.sink.received).toEqual(["1", "2"]);
   });
 
   test("new credentials do not bring the client back to a channel that it has left", async () => {
