@@ -58,6 +58,8 @@ export class Channel implements ClientChannel {
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
   #wantsPresence = false;
+  /** How many requests to subscribe have no reply yet. */
+  #inFlight = 0;
   /** Runs until the client subscribes again after a failure of the server. */
   #pause: Timer | undefined;
 
@@ -85,7 +87,11 @@ export class Channel implements ClientChannel {
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
     // A server may have subscribed the client, so this client does not know whether it is subscribed. Without a
     // connection, there is no subscription that could be ended.
-    await this.#ask(TOPIC.unsubscribe, this.name, {}, true).catch(() => {});
+    await this.#leave();
+  }
+
+  #leave(): Promise<unknown> {
+    return this.#ask(TOPIC.unsubscribe, this.name, {}, true).catch(() => {});
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
@@ -116,6 +122,7 @@ export class Channel implements ClientChannel {
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
+    this.#inFlight++;
     try {
       await this.#ask(TOPIC.subscribe, request, {}, true);
       if (this.#wanted !== wanted) return;
@@ -129,6 +136,8 @@ export class Channel implements ClientChannel {
       if (error.code === "timeout") void this.enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else this.#removed(error);
+    } finally {
+      this.#inFlight--;
     }
   }
 
@@ -152,7 +161,11 @@ export class Channel implements ClientChannel {
     if (frame.kind === "publication") {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
-    else this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
+    else {
+      // A request in flight may reach the node after the removal, and subscribe the client again.
+      if (this.#inFlight > 0) void this.#leave();
+      this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
+    }
   }
 
   #removed(error: FlotillaError): void {

@@ -186,6 +186,17 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
+  test("a client whose subscribe() crosses a server's remove() is not subscribed afterwards", async () => {
+    const ann = await sdk(a, "user=ann");
+    const room = a.cluster.channel("crossing");
+    await room.add(ann.connectionId);
+    const subscribed = codeOf(ann.channel("crossing").subscribe());
+    await room.remove(ann.connectionId);
+    expect(await subscribed).toBe("unauthorized");
+    expect(await ann.channel("crossing").members()).toEqual([]);
+    ann.close();
+  });
+
   test("a client gets an error when authorize throws, and can try again", async () => {
     const ann = await sdk(a, "user=ann");
     decide = () => {
