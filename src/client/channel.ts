@@ -17,6 +17,8 @@ import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.t
  * one is twice as long. The pauses are random, so that not all clients ask at the same moment.
  */
 const PAUSE_MS = 2_000;
+/** Longer than the 10 s for which a node waits for `authorize`, so that the refusal arrives in time. */
+const SUBSCRIBE_TIMEOUT_MS = 15_000;
 
 /** The promise that `subscribe()` returns, and the functions that settle it. */
 interface Wanted {
@@ -124,7 +126,7 @@ export class Channel implements ClientChannel {
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
     this.#inFlight++;
     try {
-      await this.#ask(TOPIC.subscribe, request, {}, true);
+      await this.#ask(TOPIC.subscribe, request, { timeoutMs: SUBSCRIBE_TIMEOUT_MS }, true);
       if (this.#wanted !== wanted) return;
       wanted.resolve();
       wanted.wasGranted = true;

@@ -57,12 +57,25 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
-  test("subscribe() asks the node again if there was no reply in time", async () => {
+  test("subscribe() rejects if the node gives up on authorize after 10 seconds", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     const client = await node.connect({ clock });
     const subscribed = codeOf(client.channel("news").subscribe());
     await clock.advance(10_100);
+    const [first] = subscriptions(node.sockets[0]);
+    node.sockets[0]?.say(encodeReply(first?.number ?? 0, new FlotillaError("handler-failed", "no answer")));
+    await clock.advance(1);
+    client.close();
+    expect(await subscribed).toBe("handler-failed");
+  });
+
+  test("subscribe() asks the node again if there was no reply in time", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock });
+    const subscribed = codeOf(client.channel("news").subscribe());
+    await clock.advance(15_100);
     await accept(() => node.sockets[0], 2);
     expect(await subscribed).toBe("resolved");
     client.close();
