@@ -10,6 +10,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 
 /**
@@ -97,6 +98,7 @@ export class Channel implements ClientChannel {
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
+    checkData("publish", data);
     return JSON.parse(await this.#ask(TOPIC.publish, encodePublish(this.name, data), options) as string);
   }
 

@@ -128,3 +128,12 @@ test("a publication in a channel whose name is too long is refused, and reaches 
   expect(socket.frames).toEqual([]);
   client.close();
 });
+
+test("a publication that is neither text nor a Uint8Array is refused", async () => {
+  const { client, socket } = await connected();
+  const codes = [new Uint8Array([1, 2]).buffer, { text: "hi" }].map((data) =>
+    codeOf(client.channel("news").publish(data as never))
+  );
+  client.close();
+  expect([await Promise.all(codes), socket.frames]).toEqual([["invalid-option", "invalid-option"], []]);
+});
