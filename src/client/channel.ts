@@ -147,7 +147,7 @@ export class Channel implements ClientChannel {
 
   /** Must be called when the client may have missed publications although it stayed connected. */
   missed(): void {
-    if (this.#wanted !== undefined) this.#events.emit("subscribed", { recovered: false });
+    if (this.#wanted?.wasGranted) this.#events.emit("subscribed", { recovered: false });
   }
 
   #enterLater(): void {

@@ -1,6 +1,12 @@
 /** Channels of the SDK while connections end and replies are late. Uses sockets in memory. */
 import { describe, expect, test } from "bun:test";
-import { encodeGoodbye, encodeReply, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import {
+  encodeGoodbye,
+  encodeMissed,
+  encodeReply,
+  type RequestFrame,
+  TOPIC,
+} from "../../src/client_protocol.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -136,4 +142,18 @@ test("a publication that is neither text nor a Uint8Array is refused", async () 
   );
   client.close();
   expect([await Promise.all(codes), socket.frames]).toEqual([["invalid-option", "invalid-option"], []]);
+});
+
+test("a client whose subscription is not granted yet does not emit `subscribed` when two nodes meet again", async () => {
+  const { client, socket } = await connected();
+  const room = client.channel("news");
+  let count = 0;
+  room.on("subscribed", () => void count++);
+  void room.subscribe();
+  const arrived = new Promise((resolve) => client.on("message", resolve));
+  socket.say(encodeMissed());
+  socket.say("the earlier frame has arrived");
+  await arrived;
+  expect(count).toBe(0);
+  client.close();
 });
