@@ -240,7 +240,7 @@ export class Publisher implements LinkService {
     };
     const accepted = isTooLong ? 0 : this.#passOn(copies, remainingMs);
     if (typeof accepted === "number") answer(accepted);
-    else void accepted.then(answer);
+    else void accepted?.then(answer);
   }
 
   writable(session: Session, lane: Lane): void {
@@ -264,13 +264,14 @@ export class Publisher implements LinkService {
 
   /**
    * Gives a message to the outboxes of an audience. Returns how many of them have accepted it. Returns a
-   * promise if the message has to wait for memory, or for an earlier message that is still waiting.
+   * promise if the message has to wait for memory, or for an earlier message that is still waiting. Returns
+   * undefined, and drops the message, if too many bytes wait. This node then does not confirm the message.
    */
-  #passOn(copies: Copies, remainingMs: number): number | Promise<number> {
+  #passOn(copies: Copies, remainingMs: number): number | Promise<number> | undefined {
     const { bytes } = copies;
     const deadline = this.#context.clock.now() + remainingMs;
     const pass = (): number | Promise<number> => this.#pass(copies, deadline);
-    if (this.#passing !== undefined && !this.#waiting.take(bytes)) return 0;
+    if (this.#passing !== undefined && !this.#waiting.take(bytes)) return undefined;
     const accepted = this.#passing?.then(pass).finally(() => this.#waiting.give(bytes)) ?? pass();
     if (typeof accepted === "number") return accepted;
     this.#passing = accepted;

@@ -121,6 +121,21 @@ describe("channels", () => {
     expect(bob.received.at(-1)?.[0]).toBe(KIND.removed);
   });
 
+  test("publish() counts a node as `unknown` if the node drops the publication because too many wait for memory", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a, b } = it;
+    const names = Array.from({ length: 4 }, (_, index) => `client-${index}`);
+    for (const name of names) b.connect(name, 10_000);
+    await sim.settle(Promise.all(names.map((name) => b.cluster.channel("news").add(name))));
+    for (const { cluster } of [a, b]) {
+      const published = Array.from(
+        { length: 120 },
+        () => cluster.channel("news").publish("x".repeat(100_000)),
+      );
+      expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
+    }
+  });
+
   test("a connection that was removed from a channel gets nothing more from it, and a second removal resolves with false", async () => {
     await using it = await world();
     const { sim, a, b } = it;
