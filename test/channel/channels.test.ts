@@ -381,7 +381,9 @@ describe("members", () => {
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
     const events: string[] = [];
-    room.on("join", () => void room.remove("eve"));
+    room.on("join", ({ connectionId }) => {
+      if (connectionId === "eve") void room.remove("eve");
+    });
     for (const event of ["join", "leave"] as const) {
       room.on(event, ({ connectionId }) => events.push(`${event} ${connectionId}`));
     }
