@@ -10,6 +10,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 
 /**
@@ -17,6 +18,8 @@ import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.t
  * one is twice as long. The pauses are random, so that not all clients ask at the same moment.
  */
 const PAUSE_MS = 2_000;
+/** Longer than the 10 s for which a node waits for `authorize`, so that the refusal arrives in time. */
+const SUBSCRIBE_TIMEOUT_MS = 15_000;
 
 /** The promise that `subscribe()` returns, and the functions that settle it. */
 interface Wanted {
@@ -58,6 +61,8 @@ export class Channel implements ClientChannel {
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
   #wantsPresence = false;
+  /** How many requests to subscribe have no reply yet. */
+  #inFlight = 0;
   /** Runs until the client subscribes again after a failure of the server. */
   #pause: Timer | undefined;
 
@@ -85,10 +90,15 @@ export class Channel implements ClientChannel {
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
     // A server may have subscribed the client, so this client does not know whether it is subscribed. Without a
     // connection, there is no subscription that could be ended.
-    await this.#ask(TOPIC.unsubscribe, this.name, {}, true).catch(() => {});
+    await this.#leave();
+  }
+
+  #leave(): Promise<unknown> {
+    return this.#ask(TOPIC.unsubscribe, this.name, {}, true).catch(() => {});
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
+    checkData("publish", data);
     return JSON.parse(await this.#ask(TOPIC.publish, encodePublish(this.name, data), options) as string);
   }
 
@@ -116,8 +126,9 @@ export class Channel implements ClientChannel {
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
+    this.#inFlight++;
     try {
-      await this.#ask(TOPIC.subscribe, request, {}, true);
+      await this.#ask(TOPIC.subscribe, request, { timeoutMs: SUBSCRIBE_TIMEOUT_MS }, true);
       if (this.#wanted !== wanted) return;
       wanted.resolve();
       wanted.wasGranted = true;
@@ -129,12 +140,14 @@ export class Channel implements ClientChannel {
       if (error.code === "timeout") void this.enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else this.#removed(error);
+    } finally {
+      this.#inFlight--;
     }
   }
 
   /** Must be called when the client may have missed publications although it stayed connected. */
   missed(): void {
-    if (this.#wanted !== undefined) this.#events.emit("subscribed", { recovered: false });
+    if (this.#wanted?.wasGranted) this.#events.emit("subscribed", { recovered: false });
   }
 
   #enterLater(): void {
@@ -152,7 +165,11 @@ export class Channel implements ClientChannel {
     if (frame.kind === "publication") {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
-    else this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
+    else {
+      // A request in flight may reach the node after the removal, and subscribe the client again.
+      if (this.#inFlight > 0) void this.#leave();
+      this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
+    }
   }
 
   #removed(error: FlotillaError): void {

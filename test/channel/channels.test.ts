@@ -53,6 +53,16 @@ describe("channels", () => {
     expect(bob.received).toEqual([new Uint8Array([1]), new Uint8Array([2])]);
   });
 
+  test("a subscriber on a node that has just started gets what is published after add() has resolved", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    sim.hub.setFaults({ latencyMs: 20 });
+    const d = await sim.node("d");
+    d.connect("dan");
+    await sim.settle(d.cluster.channel("news").add("dan"));
+    expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
+  });
+
   test("a publication in a channel without subscribers reaches nobody", async () => {
     await using it = await world();
     const { sim, a } = it;
@@ -81,6 +91,49 @@ describe("channels", () => {
     await sim.clock.advance(1_000);
     expect(clients.map(({ received }) => received)).toEqual(clients.map(() => texts));
     expect(late.received).toEqual(texts.slice(1));
+  });
+
+  test("a subscriber that stalls for ten seconds gets every publication that has counted it", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const bob = b.connect("bob", 0);
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("bob"));
+    for (const text of ["x".repeat(300_000), "waits in the outbox"]) {
+      expect(await sim.settle(room.publish(text))).toEqual({ connections: 1, unknown: 0 });
+    }
+    await sim.clock.advance(10_000);
+    bob.bytesPerMs = Infinity;
+    await sim.clock.advance(10);
+    expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
+  });
+
+  test("an SDK client learns of its removal even while its messages are dropped because it is slow", async () => {
+    await using it = await world({ slowConsumer: "drop" });
+    const { sim, a } = it;
+    const bob = a.connectSdk("bob", 0);
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("bob"));
+    while ((await sim.settle(room.publish("x".repeat(100_000)))).connections > 0) await sim.clock.advance(1);
+    await sim.settle(room.remove("bob"));
+    bob.bytesPerMs = Infinity;
+    await sim.clock.advance(10);
+    expect(bob.received.at(-1)?.[0]).toBe(KIND.removed);
+  });
+
+  test("publish() counts a node as `unknown` if the node drops the publication because too many wait for memory", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a, b } = it;
+    const names = Array.from({ length: 4 }, (_, index) => `client-${index}`);
+    for (const name of names) b.connect(name, 10_000);
+    await sim.settle(Promise.all(names.map((name) => b.cluster.channel("news").add(name))));
+    for (const { cluster } of [a, b]) {
+      const published = Array.from(
+        { length: 120 },
+        () => cluster.channel("news").publish("x".repeat(100_000)),
+      );
+      expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
+    }
   });
 
   test("a connection that was removed from a channel gets nothing more from it, and a second removal resolves with false", async () => {
@@ -323,6 +376,24 @@ describe("members", () => {
     expect(joined).toEqual(["ann"]);
   });
 
+  test("a client that a listener of `join` removes has joined and then left, and no longer sees who joins", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    const events: string[] = [];
+    room.on("join", ({ connectionId }) => {
+      if (connectionId === "eve") void room.remove("eve");
+    });
+    for (const event of ["join", "leave"] as const) {
+      room.on(event, ({ connectionId }) => events.push(`${event} ${connectionId}`));
+    }
+    const eve = a.connectSdk("eve");
+    await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
+    a.connect("bob");
+    await sim.settle(room.add("bob"));
+    expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
+  });
+
   test("a member keeps its info when it is added again without info", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
@@ -369,6 +440,15 @@ describe("members", () => {
 });
 
 describe("users", () => {
+  test("a node that has just started closes the connections that a user has on other nodes", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    a.connect("1", Infinity, { userId: "ann" });
+    sim.hub.setFaults({ latencyMs: 20 });
+    const { cluster } = await sim.node("d");
+    expect(await sim.settle(cluster.user("ann").close())).toBe(1);
+  });
+
   test("all connections of a user can be listed, reached with one message, and closed", async () => {
     await using it = await world();
     const { sim, a, b, c } = it;

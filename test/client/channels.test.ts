@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import {
   encodeGoodbye,
+  encodeMissed,
   encodePublicationHead,
   encodeReply,
   type RequestFrame,
@@ -65,12 +66,25 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
-  test("subscribe() asks the node again if there was no reply in time", async () => {
+  test("subscribe() rejects if the node gives up on authorize after 10 seconds", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     const client = await node.connect({ clock });
     const subscribed = codeOf(client.channel("news").subscribe());
     await clock.advance(10_100);
+    const [first] = subscriptions(node.sockets[0]);
+    node.sockets[0]?.say(encodeReply(first?.number ?? 0, new FlotillaError("handler-failed", "no answer")));
+    await clock.advance(1);
+    client.close();
+    expect(await subscribed).toBe("handler-failed");
+  });
+
+  test("subscribe() asks the node again if there was no reply in time", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock });
+    const subscribed = codeOf(client.channel("news").subscribe());
+    await clock.advance(15_100);
     await accept(() => node.sockets[0], 2);
     expect(await subscribed).toBe("resolved");
     client.close();
@@ -149,4 +163,27 @@ describe("repeated publications", () => {
     expect(messages).toEqual(["2/1"]);
     client.close();
   });
+});
+
+test("a publication that is neither text nor a Uint8Array is refused", async () => {
+  const { client, socket } = await connected();
+  const codes = [new Uint8Array([1, 2]).buffer, { text: "hi" }].map((data) =>
+    codeOf(client.channel("news").publish(data as never))
+  );
+  client.close();
+  expect([await Promise.all(codes), socket.frames]).toEqual([["invalid-option", "invalid-option"], []]);
+});
+
+test("a client whose subscription is not granted yet does not emit `subscribed` when two nodes meet again", async () => {
+  const { client, socket } = await connected();
+  const room = client.channel("news");
+  let count = 0;
+  room.on("subscribed", () => void count++);
+  void room.subscribe();
+  const arrived = new Promise((resolve) => client.on("message", resolve));
+  socket.say(encodeMissed());
+  socket.say("the earlier frame has arrived");
+  await arrived;
+  expect(count).toBe(0);
+  client.close();
 });

@@ -166,6 +166,16 @@ describe("sockets of other servers", () => {
     other.disconnect();
   });
 
+  test("fetchSockets() logs a warning if the answer of a node is too long", async () => {
+    const warnings: unknown[] = [];
+    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+    await using servers = await three({ logger });
+    const [a, b] = servers.all;
+    b.socket.data = Buffer.alloc(32 * 1_048_576);
+    expect(await a.io.fetchSockets()).toHaveLength(2);
+    expect(warnings).toContain("answers of other Socket.IO servers are missing");
+  });
+
   test("a server lets the sockets of all servers join and leave rooms, and disconnects them", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
@@ -309,6 +319,18 @@ describe("nodes", () => {
     expect(warnings).toContain("events of Socket.IO for other servers were lost");
     servers.hub.heal();
     await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
+  });
+
+  test("an adapter gets events although nobody calls init(), as in Socket.IO 4.8.1 and older", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const heard: unknown[] = [];
+    const namespace = { name: "/", server: b.io, _onServerSideEmit: (args: unknown[]) => heard.push(args) };
+    const adapter = createAdapter(b.cluster)(namespace);
+    a.io.serverSideEmit("news", 1);
+    await a.io.sockets.adapter.serverCount();
+    await adapter.close();
+    expect(heard).toEqual([["news", 1]]);
   });
 
   test("several servers in one process can share a node", async () => {
