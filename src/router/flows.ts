@@ -122,7 +122,7 @@ export class Flows {
   readonly routed: Record<Outcome, number>;
   /** See `ClusterRouter.onUndelivered`. */
   onUndelivered: UndeliveredListener | undefined;
-  readonly #directory: Pick<Directory, "lookup" | "resolve">;
+  readonly #directory: Directory;
   readonly #local: LocalDelivery;
   readonly #peers: ReadonlyMap<string, PeerCalls>;
   readonly #clock: Clock;
@@ -135,7 +135,7 @@ export class Flows {
 
   /** `peers` must have the `PeerCalls` of each connected peer, by nodeId. */
   constructor(
-    directory: Pick<Directory, "lookup" | "resolve" | "onRouteChange">,
+    directory: Directory,
     local: LocalDelivery,
     peers: ReadonlyMap<string, PeerCalls>,
     clock: Clock,

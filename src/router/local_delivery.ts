@@ -31,7 +31,7 @@ export class LocalDelivery implements Carrier {
   readonly nodeId: string;
   readonly budget: ByteBudget;
   readonly clientCalls: ClientCalls;
-  readonly #directory: Pick<Directory, "outbox">;
+  readonly #directory: Directory;
   readonly #clock: Pick<Clock, "now">;
   readonly #options: RouterOptions;
   readonly #remembered: RememberedMessages;
@@ -43,7 +43,7 @@ export class LocalDelivery implements Carrier {
 
   constructor(
     nodeId: string,
-    directory: Pick<Directory, "outbox">,
+    directory: Directory,
     clock: Clock,
     options: RouterOptions,
   ) {

@@ -42,7 +42,7 @@ export interface RouterContext {
    * The directory must be registered with the links before the router, so that the links inform the directory
    * first when a session ends.
    */
-  readonly directory: Pick<Directory, "isStarted" | "lookup" | "resolve" | "outbox" | "onRouteChange">;
+  readonly directory: Directory;
   readonly clock: Clock;
   readonly options?: Partial<RouterOptions>;
 }
@@ -55,7 +55,7 @@ export interface RouterContext {
  * message before the promise of the call has resolved.
  */
 export class ClusterRouter implements LinkService {
-  readonly #directory: Pick<Directory, "isStarted" | "lookup" | "resolve">;
+  readonly #directory: Directory;
   readonly #clock: Clock;
   readonly #options: RouterOptions;
   readonly #local: LocalDelivery;

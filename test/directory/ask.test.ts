@@ -4,7 +4,7 @@ import { decodeFrame } from "../../src/directory/wire.ts";
 import { QUESTIONS_MAX } from "../../src/directory/options.ts";
 import { LANE_PENDING_BYTES_MAX } from "../../src/replica/options.ts";
 import { isReplicaFrame } from "../../src/replica/wire.ts";
-import type { FakeSession } from "./fake_links.ts";
+import type { FakeSession } from "../support/fake_links.ts";
 import { agree, DETAILS, type Node, type World, world } from "./nodes.ts";
 
 /**

@@ -8,8 +8,7 @@ import { Directory } from "../../src/directory/directory.ts";
 import type { DirectoryOptions } from "../../src/directory/options.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
-import { FakeNetwork } from "./fake_links.ts";
-import type { FakeLinks } from "./fake_links.ts";
+import { type FakeLinks, FakeNetwork } from "../support/fake_links.ts";
 
 export const DETAILS: ConnectionDetails = {
   endpoint: "/ws",

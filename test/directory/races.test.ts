@@ -3,7 +3,7 @@ import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { scale } from "../support/scale.ts";
 import { STAMP_MAX } from "../../src/replica/stamp.ts";
 import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
-import type { FakeSession } from "./fake_links.ts";
+import type { FakeSession } from "../support/fake_links.ts";
 import { agree, type Node, type World, world } from "./nodes.ts";
 
 /** Returns true if all nodes name the same owner for each id, and no other node has the connection. */

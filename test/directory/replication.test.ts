@@ -4,7 +4,7 @@ import { LANE_PENDING_BYTES_MAX, LOG_BYTES_MAX } from "../../src/replica/options
 import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import { CONTROL } from "../../src/link/contract.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
-import type { FakeSession } from "./fake_links.ts";
+import type { FakeSession } from "../support/fake_links.ts";
 import { agree, type Node, type World, world } from "./nodes.ts";
 
 /** Returns the session in which `from` sends to `to`. */
@@ -35,10 +35,10 @@ describe("announcements", () => {
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
     await it.clock.advance(5);
-    const before = way(a, b).sentFrames;
+    const before = way(a, b).sentFrames[CONTROL];
     fill(a, 300);
     await it.clock.advance(5);
-    expect(way(a, b).sentFrames).toBe(before + 1);
+    expect(way(a, b).sentFrames[CONTROL]).toBe(before + 1);
     expect(b.directory.countOf("a")).toBe(300);
   });
 
@@ -49,7 +49,7 @@ describe("announcements", () => {
     await it.clock.advance(5);
     fill(a, 20_000);
     await it.clock.runUntil(() => agree(it), 30_000);
-    expect(way(a, b).sentBytes / way(a, b).sentFrames).toBeGreaterThan(8_000);
+    expect(way(a, b).sentBytes / way(a, b).sentFrames[CONTROL]).toBeGreaterThan(8_000);
     expect(way(a, b).mostPendingBytes).toBeLessThan(LANE_PENDING_BYTES_MAX + 40_000);
     expect(b.directory.stats().repairs).toBe(0);
   });

@@ -225,7 +225,7 @@ describe("a full lane to another node", () => {
     for (const sink of sinks) {
       expect(numbers(sink.received)).toEqual(Array.from({ length: 50 }, (_, index) => index));
     }
-    expect(a.sessionWith(b).taken[MESSAGES]).toBe(50);
+    expect(a.sessionWith(b).sentFrames[MESSAGES]).toBe(50);
     expect(cluster.idle).toBe(true);
   });
 

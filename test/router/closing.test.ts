@@ -69,6 +69,7 @@ describe("stop", () => {
     expect(a.router.inFlight).toEqual({ connections: 0, calls: 0, waitingBytes: 0 });
     b.router.stop();
     await cluster.clock.advance(10);
+    for (const { directory } of cluster.nodes) directory.stop();
     expect(cluster.clock.timers).toBe(0);
   });
 });

@@ -1,22 +1,25 @@
 import { Outboxes } from "../../src/connection/outboxes.ts";
 import type { Outbox, OutboxOptions } from "../../src/connection/outbox.ts";
+import { Directory } from "../../src/directory/directory.ts";
+import { silentLogger } from "../../src/lib/logger.ts";
+import { seededRandom } from "../../src/lib/random.ts";
 import type { RouterOptions } from "../../src/router/contract.ts";
 import { ClusterRouter } from "../../src/router/router.ts";
+import { DETAILS } from "../directory/nodes.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
-import { FakeDirectory } from "./fake_directory.ts";
-import { type FakeLinks, FakeNetwork, type FakeSession } from "./fake_links.ts";
+import { type FakeLinks, FakeNetwork, type FakeSession } from "../support/fake_links.ts";
 
 export interface ClusterOptions {
   readonly router?: Partial<RouterOptions>;
   readonly outbox?: Partial<OutboxOptions>;
 }
 
-/** A node with a real router, a fake directory and fake links. Tests connect clients to the node. */
+/** A node with a real router, a real directory and fake links. Tests connect clients to the node. */
 export class FakeNode {
   readonly nodeId: string;
   readonly links: FakeLinks;
-  readonly directory: FakeDirectory;
+  readonly directory: Directory;
   readonly outboxes: Outboxes;
   readonly router: ClusterRouter;
   readonly #clock: SimClock;
@@ -25,9 +28,15 @@ export class FakeNode {
     this.nodeId = nodeId;
     this.#clock = cluster.clock;
     this.links = cluster.network.node(nodeId);
-    this.directory = new FakeDirectory(this.links, () => cluster.nextStamp());
+    this.directory = new Directory({
+      links: this.links,
+      clock: cluster.clock,
+      random: seededRandom(1),
+      logger: silentLogger,
+      onLost: ({ outbox }) => this.#replace(outbox),
+    });
+    this.directory.start();
     this.outboxes = new Outboxes(cluster.clock, options.outbox);
-    this.directory.lost = (outbox) => this.#replace(outbox);
     this.router = new ClusterRouter({
       links: this.links,
       directory: this.directory,
@@ -39,14 +48,14 @@ export class FakeNode {
   connect(connectionId: string, bytesPerMs: number = Infinity): FakeSink {
     const sink = new FakeSink(this.#clock, bytesPerMs);
     const replaced = this.outbox(connectionId);
-    this.directory.register(connectionId, this.outboxes.open(sink));
+    this.directory.register(connectionId, DETAILS, this.outboxes.open(sink));
     if (replaced !== undefined) this.#replace(replaced);
     return sink;
   }
 
   /** Returns the outbox of a connection of this node. */
   outbox(connectionId: string): Outbox | undefined {
-    return this.directory.outboxOf(connectionId);
+    return this.directory.localConnection(connectionId)?.outbox;
   }
 
   /** Closes a replaced socket after 5 ms. Data that are still in its buffer at that time are lost. */
@@ -76,7 +85,6 @@ export class FakeCluster {
   readonly clock: SimClock = new SimClock();
   readonly network: FakeNetwork = new FakeNetwork(this.clock);
   readonly nodes: FakeNode[];
-  #stamp = 0;
 
   constructor(nodes: number, options: ClusterOptions = {}) {
     const ids = Array.from({ length: nodes }, (_, index) => `node-${String.fromCharCode(97 + index)}`);
@@ -86,10 +94,6 @@ export class FakeCluster {
 
   node(index: number): FakeNode {
     return this.nodes[index] as FakeNode;
-  }
-
-  nextStamp(): number {
-    return ++this.#stamp;
   }
 
   /** Advances virtual time until `promise` has settled. */

@@ -12,7 +12,7 @@ describe("a message to one connection", () => {
     const routed = a.router.routeMessage("alice", "hello");
     expect(sink.received).toEqual(["hello"]);
     expect(a.router.inFlight).toEqual({ connections: 0, calls: 0, waitingBytes: 0 });
-    expect(a.sessionWith(b).taken[MESSAGES]).toBe(0);
+    expect(a.sessionWith(b).sentFrames[MESSAGES]).toBe(0);
     expect(await routed).toBe(true);
   });
 
@@ -42,9 +42,11 @@ describe("a message to one connection", () => {
   test("a message reaches a connection even if only the connection's own node knows it, and ends with the outcome `not-found` if no node has it", async () => {
     const cluster = new FakeCluster(3);
     const [a, , c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
-    c.directory.announces = false;
+    c.sessionWith(a).tamper = () => undefined;
     const sink = c.connect("carol");
     await cluster.clock.advance(5);
+    c.sessionWith(a).tamper = (frame) => frame;
+    expect(a.directory.lookup("carol")).toBeUndefined();
     const first = a.router.routeMessage("carol", "1");
     const second = a.router.routeMessage("carol", "2");
     expect(await cluster.run(first)).toBe(true);
@@ -160,8 +162,8 @@ describe("a message to many connections", () => {
       ["b3", "delivered"],
     ]);
     expect(sinks.map((sink) => sink.received)).toEqual([["all"], ["all"], ["all"]]);
-    expect(a.sessionWith(b).taken[MESSAGES]).toBe(1);
-    expect(a.sessionWith(c).taken[MESSAGES]).toBe(1);
+    expect(a.sessionWith(b).sentFrames[MESSAGES]).toBe(1);
+    expect(a.sessionWith(c).sentFrames[MESSAGES]).toBe(1);
     const arrivals = await cluster.run(a.router.routeTexts(["b1", "nobody"], "again"));
     expect([...arrivals]).toEqual([["b1", true], ["nobody", false]]);
     expect(cluster.idle).toBe(true);
@@ -179,7 +181,7 @@ describe("a message to many connections", () => {
     const outcomes = await cluster.run(a.router.deliver(ids, "all"));
     expect(outcomes.size).toBe(70_000);
     expect(new Set(outcomes.values())).toEqual(new Set(["delivered"]));
-    expect(a.sessionWith(b).taken[MESSAGES]).toBe(2);
+    expect(a.sessionWith(b).sentFrames[MESSAGES]).toBe(2);
     expect(cluster.idle).toBe(true);
   });
 
@@ -194,12 +196,12 @@ describe("a message to many connections", () => {
     const ids = Array.from({ length: 1_000 }, (_, index) => `b${index}`);
     for (const id of ids) b.connect(id);
     await cluster.clock.advance(5);
-    const before = b.sessionWith(a).taken[CONTROL] ?? 0;
+    const before = b.sessionWith(a).sentFrames[CONTROL];
     const calls = ids.map((id) => a.router.routeMessage(id, "x"));
     const all = a.router.deliver(ids, "y");
     expect(await cluster.run(Promise.all(calls))).toEqual(ids.map(() => true));
     expect(new Set((await cluster.run(all)).values())).toEqual(new Set(["delivered"]));
-    expect((b.sessionWith(a).taken[CONTROL] ?? 0) - before).toBe(1);
+    expect(b.sessionWith(a).sentFrames[CONTROL] - before).toBe(1);
     expect(cluster.idle).toBe(true);
   });
 });

@@ -13,6 +13,7 @@ import { CONTROL, LANES } from "../../src/link/contract.ts";
 interface LaneState {
   /** Frames in flight, oldest first. */
   readonly frames: { port: number; frame: Bytes; arrivesAt: number }[];
+  /** The bytes of the frames that are not acknowledged yet. */
   pendingBytes: number;
   refused: boolean;
 }
@@ -24,10 +25,16 @@ export class FakeSession implements Session {
   live = true;
   other: FakeSession | undefined;
   /** How many frames this node has sent on each lane. */
-  readonly taken: number[] = LANES.map(() => 0);
+  readonly sentFrames: Record<Lane, number> = [0, 0, 0];
+  sentBytes = 0;
+  /** The most bytes that have waited on one lane. */
+  mostPendingBytes = 0;
+  /** Simulates faults: returns the frame that arrives in place of `frame`, or undefined to lose `frame`. */
+  tamper: (frame: Bytes) => Bytes | undefined = (frame) => frame;
   readonly owner: FakeLinks;
   readonly #network: FakeNetwork;
   readonly #lanes: readonly LaneState[] = LANES.map(() => ({ frames: [], pendingBytes: 0, refused: false }));
+  #held = false;
 
   constructor(network: FakeNetwork, owner: FakeLinks, nodeId: string) {
     this.#network = network;
@@ -46,8 +53,10 @@ export class FakeSession implements Session {
       state.refused = true;
       return "full";
     }
-    this.taken[lane] = (this.taken[lane] ?? 0) + 1;
+    this.sentFrames[lane]++;
+    this.sentBytes += frame.byteLength;
     state.pendingBytes += frame.byteLength;
+    this.mostPendingBytes = Math.max(this.mostPendingBytes, state.pendingBytes);
     const now = this.#network.clock.now();
     const arrivesAt = Math.max(now + this.#network.delayMs(), state.frames.at(-1)?.arrivesAt ?? 0);
     state.frames.push({ port, frame, arrivesAt });
@@ -63,6 +72,16 @@ export class FakeSession implements Session {
     return this.#lane(lane).pendingBytes;
   }
 
+  /** Stops the delivery of frames until `release()` is called. */
+  hold(): void {
+    this.#held = true;
+  }
+
+  release(): void {
+    this.#held = false;
+    for (const lane of LANES) while (this.#lane(lane).frames.length > 0) this.#arrive(lane);
+  }
+
   end(reason: DownReason): void {
     if (!this.live) return;
     this.live = false;
@@ -75,11 +94,17 @@ export class FakeSession implements Session {
   }
 
   #arrive(lane: Lane): void {
-    const state = this.#lane(lane);
-    const next = state.frames.shift();
+    const next = this.#held ? undefined : this.#lane(lane).frames.shift();
     if (next === undefined) return;
-    state.pendingBytes -= next.frame.byteLength;
-    if (this.other?.live === true) this.other.receive(lane, next.port, next.frame.slice());
+    this.#network.clock.timer(this.#network.delayMs(), () => this.#acknowledged(lane, next.frame.byteLength));
+    // Passes on a copy, because the sender may send the same bytes over several sessions.
+    const frame = this.tamper(next.frame.slice());
+    if (frame !== undefined && this.other?.live === true) this.other.#receive(lane, next.port, frame);
+  }
+
+  #acknowledged(lane: Lane, bytes: number): void {
+    const state = this.#lane(lane);
+    state.pendingBytes -= bytes;
     if (this.live && state.refused && state.pendingBytes * 2 <= this.#network.laneBytes) {
       state.refused = false;
       for (const service of this.owner.services.values()) service.writable?.(this, lane);
@@ -87,7 +112,7 @@ export class FakeSession implements Session {
   }
 
   /** Passes a frame from the other node to the service of this node that uses `port`. */
-  receive(lane: Lane, port: number, frame: Bytes): void {
+  #receive(lane: Lane, port: number, frame: Bytes): void {
     try {
       this.owner.services.get(port)?.frame?.(this, lane, frame);
     } catch (thrown) {
@@ -153,14 +178,15 @@ export class FakeNetwork {
 
   /** Starts a session between every two nodes that have none. */
   joinAll(): void {
-    const nodes = [...this.#nodes.values()];
+    const nodes = [...this.#nodes.keys()];
     for (const [index, one] of nodes.entries()) {
       for (const another of nodes.slice(index + 1)) this.join(one, another);
     }
   }
 
   /** Starts a session, unless one of the nodes has not yet noticed the end of the last one. */
-  join(one: FakeLinks, another: FakeLinks): void {
+  join(oneId: string, anotherId: string): void {
+    const [one, another] = [oneId, anotherId].map((id) => this.#nodes.get(id)) as [FakeLinks, FakeLinks];
     if (one.session(another.nodeId) !== undefined || another.session(one.nodeId) !== undefined) return;
     const there = new FakeSession(this, one, another.nodeId);
     const back = new FakeSession(this, another, one.nodeId);
@@ -168,6 +194,12 @@ export class FakeNetwork {
     back.other = there;
     one.began(there);
     another.began(back);
+  }
+
+  /** Ends the session between two nodes, if they have one. Both notice this at once. */
+  cut(oneId: string, anotherId: string): void {
+    const session = this.#nodes.get(oneId)?.session(anotherId);
+    if (session !== undefined) this.end(session, "timeout", 0);
   }
 
   /**
