@@ -11,7 +11,7 @@ import { emptyReplicationStats, type ReplicationStats } from "./stats.ts";
 import type { Owner } from "./table.ts";
 import { decodeFrame, encodeFrame, type ReplicaFrame } from "./wire.ts";
 
-interface Peer {
+interface ReplicationPeer {
   readonly sender: ClaimSender;
   readonly receiver: ClaimReceiver;
   /** The peer has applied this node's changes up to this number. */
@@ -41,7 +41,7 @@ export class Replication {
   readonly #claims: Claims;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #peers = new Map<Session, Peer>();
+  readonly #peers = new Map<Session, ReplicationPeer>();
   /** The promises that still wait for a peer, oldest first. */
   readonly #confirmations: Confirmation[] = [];
   #heartbeats: Timer | undefined;

@@ -66,7 +66,7 @@ interface Question {
   readonly signal: AbortSignal | undefined;
 }
 
-interface Peer {
+interface RequestPeer {
   readonly queue: FrameQueue;
   /** The topics that the peer has refused. */
   readonly unhandled: Set<string>;
@@ -79,7 +79,7 @@ export class NodeRequests implements LinkService {
   readonly #handlers = new Map<string, NodeRequestHandler>();
   readonly #replies: Requests<string | Bytes | FlotillaError>;
   /** By nodeId. */
-  readonly #peers = new Map<string, Peer>();
+  readonly #peers = new Map<string, RequestPeer>();
   readonly #writer = new ByteWriter();
 
   /** Registers itself with the links, which must not have started. */
