@@ -5,6 +5,7 @@ import { checkChannelName, infoOf } from "../channel/contract.ts";
 import { describeThrown, reasonOf, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import { isLoopback } from "../lib/loopback.ts";
+import { isPlainObject } from "../lib/plain_object.ts";
 import type { Random } from "../lib/random.ts";
 import type { RejectionKind } from "../cluster/contract.ts";
 import type { RemoteAddress } from "./contract.ts";
@@ -131,8 +132,13 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   const names = Object.keys(identity);
-  if (names.length > 0 && !names.some((name) => IDENTITY_NAMES.includes(name))) {
+  // `{}` is an identity, and so is an object with getters. `[]` and a `Response` have no keys either, but are not.
+  const isIdentity = names.length > 0
+    ? names.some((name) => IDENTITY_NAMES.includes(name))
+    : isPlainObject(identity) || IDENTITY_NAMES.some((name) => name in identity);
+  if (!isIdentity) {
     serving.logger.error("refused a client: its identity has none of the expected properties", {
+      identity: shown(identity),
       properties: shown(names.join(", ")),
     });
     return refused("handler-failed", CLOSE.internal, "authentication failed");

@@ -156,6 +156,9 @@ describe("authenticate", () => {
     ["true", true],
     ["a string", "alice"],
     ["an object with other properties", { user: "alice" }],
+    ["an empty array", []],
+    ["a Response", new Response(null, { status: 401 })],
+    ["an Error", new Error("no")],
     ["a time in seconds", { expiresAt: Date.now() / 1_000 + 60 }],
   ];
   test.each(notIdentities)(
