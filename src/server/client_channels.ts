@@ -2,7 +2,9 @@ import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
+import { CLOSE } from "../lib/close_codes.ts";
+import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
+import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
 
@@ -112,7 +114,8 @@ export class ClientChannels {
 
   /**
    * Must be called when the client has new credentials. Subscribes the client to the channels that only the new
-   * identity lists, and ends subscriptions that the client may no longer have.
+   * identity lists, and ends subscriptions that the client may no longer have. If `authorize` fails, closes the
+   * connection. The SDK then reconnects and keeps trying to subscribe, which it would not do after a removal.
    */
   async renewed(identity: Identity): Promise<void> {
     const earlier = givenBy(this.#identity);
@@ -127,8 +130,10 @@ export class ClientChannels {
       try {
         await this.#enter(channel, presence);
       } catch (thrown) {
-        const isRefused = thrown instanceof FlotillaError && thrown.code === "unauthorized";
-        if (isRefused) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+        if (hasCode(thrown, "handler-failed")) return this.#sink.close(CLOSE.internal, "authorize failed");
+        if (hasCode(thrown, "unauthorized")) {
+          this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+        }
       }
     }
   }
@@ -154,8 +159,9 @@ export class ClientChannels {
         if (this.#revocations === revocations) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
-        // If the client has new credentials by now, this refusal does not count.
-        if (this.#revocations === revocations) throw thrown;
+        // If the client has new credentials by now, a refusal does not count. A failure always counts. Otherwise,
+        // frequent renewals would keep a client subscribed for as long as `authorize` hangs.
+        if (this.#revocations === revocations || hasCode(thrown, "handler-failed")) throw thrown;
       }
     }
   }
@@ -199,7 +205,14 @@ export class ClientChannels {
       throw refuse("handler-failed", "the server could not decide whether you may do this");
     }
     if (answer === true) return {};
-    if (typeof answer === "object" && answer !== null) return answer;
+    if (isPlainObject(answer) && Object.keys(answer).join() === "info") return answer;
+    if (answer) {
+      this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
+        connectionId: this.#connectionId,
+        channel: name,
+        returned: shown(answer),
+      });
+    }
     throw refuse("unauthorized", "you may not do this");
   }
 }
@@ -209,6 +222,10 @@ const VERBS = {
   publish: "publish in channel",
   presence: "see the members of channel",
 };
+
+function hasCode(thrown: unknown, code: ErrorCode): boolean {
+  return thrown instanceof FlotillaError && thrown.code === code;
+}
 
 function givenBy({ channels = {} }: Identity): Map<string, MemberOptions> {
   return new Map(Object.entries(channels));

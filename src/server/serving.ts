@@ -135,11 +135,14 @@ export interface RouteOptions {
    * Decides whether a client may subscribe to a channel, publish in it, or know its members. Returns true or
    * false. To allow `subscribe`, it can also return `{ info }`, which others then see of the member. The
    * server remembers what this function has allowed until the client has new credentials, or until
-   * `channel.remove()` removes the client from the channel. The client is also refused if the function throws
-   * or takes more than 10 s. Default: clients may do nothing in channels, unless the cluster has the option
-   * `dev`.
+   * `channel.remove()` removes the client from the channel. The client is also refused if the function returns
+   * anything else, throws, or takes more than 10 s. If it throws or takes too long while it checks a
+   * subscription for new credentials, the connection closes with 1011, and the SDK reconnects. Default: clients
+   * may do nothing in channels, unless the cluster has the option `dev`.
    */
-  readonly authorize?: (access: ChannelAccess) => boolean | MemberOptions | Promise<boolean | MemberOptions>;
+  readonly authorize?: (
+    access: ChannelAccess,
+  ) => boolean | Required<MemberOptions> | Promise<boolean | Required<MemberOptions>>;
   /**
    * The origins of web pages that may connect, for example `["https://example.com"]`, or "*" for all. Pages
    * of the node's own host and of the public URLs of all nodes may always connect. Pages of loopback names

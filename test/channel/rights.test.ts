@@ -1,6 +1,6 @@
 /** What a client may do in channels, when `authorize` answers late and credentials change. */
 import { describe, expect, test } from "bun:test";
-import type { ChannelAccess, Identity } from "../../mod.ts";
+import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
 import { encodePublish, encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
@@ -16,6 +16,8 @@ interface World extends AsyncDisposable {
   readonly node: SimClusterNode;
   readonly sink: FakeSink;
   readonly channels: ClientChannels;
+  /** The errors that the node has logged. */
+  readonly errors: string[];
   request(topic: number, data: unknown): Promise<string>;
   members(name: string): Promise<string[]>;
 }
@@ -26,7 +28,9 @@ async function world(
   identity: Identity = {},
 ): Promise<World> {
   const sim = new SimCluster(5);
-  const node = await sim.node("a", { channels: { "room:*": { presence: true } } });
+  const errors: string[] = [];
+  const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
+  const node = await sim.node("a", { logger, channels: { "room:*": { presence: true } } });
   await sim.clock.runUntil(() => node.cluster.ready);
   const sink = node.connect("alice");
   const channels = new ClientChannels(node.cluster.serving, authorize, "alice", sink, identity);
@@ -35,6 +39,7 @@ async function world(
     node,
     sink,
     channels,
+    errors,
     request(topic, data) {
       const text = typeof data === "string" ? data : JSON.stringify(data);
       const frame: RequestFrame = {
@@ -96,7 +101,36 @@ describe("a client", () => {
   });
 });
 
+test.each<[string, unknown]>([
+  ["an empty array", []],
+  ["an empty object", {}],
+  ["a Response", new Response(null, { status: 403 })],
+  ["an Error with the property info", Object.assign(new Error("no"), { info: 1 })],
+  ["an object with more properties than info", { allowed: false, info: "banned" }],
+])("a client is refused, and the node logs an error, if authorize returns %s", async (_, answer) => {
+  await using it = await world(() => answer as boolean);
+  expect(await codeOf(it.sim.settle(it.channels.subscribe("news")))).toBe("unauthorized");
+  expect(it.errors).toEqual(["refused a client: authorize must return true, false or { info }"]);
+});
+
 describe("new credentials", () => {
+  test.each<[string, () => Promise<boolean>]>([
+    ["throws", () => Promise.reject(new Error("the database is down"))],
+    ["hangs", () => new Promise(() => {})],
+  ])(
+    "a subscriber is closed with 1011 if authorize %s, however often it renews its credentials",
+    async (_, fail) => {
+      const answers = [true];
+      await using it = await world(() => answers.shift() ?? fail());
+      await it.sim.settle(it.channels.subscribe("news"));
+      for (let renewal = 0; renewal < 3; renewal++) {
+        void it.channels.renewed({});
+        await it.sim.clock.advance(4_000);
+      }
+      expect(it.sink.closedWith?.code).toBe(1011);
+    },
+  );
+
   test("new credentials that are refused after the client has gone do no harm to its next connection", async () => {
     const answers = [Promise.resolve(true)];
     await using it = await world(() => answers.shift() ?? Promise.resolve(false));
