@@ -294,7 +294,7 @@ const GUARDS: readonly Guard[] = [
   {
     harm: "clients publish in channels without permission",
     file: "src/server/client_channels.ts",
-    guard: 'await this.#check("publish", message.channel);',
+    guard: "await this.#checkPublishing(message.channel);",
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName:
