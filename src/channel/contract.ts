@@ -77,6 +77,11 @@ export interface Channel {
   /**
    * Ends the subscription of a connection, and its right to publish in the channel. Resolves with false if the
    * connection was not subscribed.
+   *
+   * This affects only the socket that this node knows of. A client that is reconnecting or moving to another
+   * node may not learn of the removal, and be subscribed on its new socket, although the result is true. To keep
+   * a client out, first make `authorize` refuse it, and leave the channel out of its identity. If the client's
+   * new node has already subscribed it, and this node has not heard of the move yet, only a later call removes it.
    */
   remove(connectionId: string): Promise<boolean>;
   /**
