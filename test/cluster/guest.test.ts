@@ -53,6 +53,18 @@ describe("a guest", () => {
     await passer.shutdown();
   });
 
+  test("a guest can use channels as soon as it has started", async () => {
+    await using passer = guest("guest-3");
+    await passer.start();
+    const room = passer.channel("news");
+    await Promise.all([room.add("bob"), room.add("carol")]);
+    await using next = guest("guest-4");
+    await next.start();
+    expect(await next.channel("news").publish("hi")).toEqual({ connections: 2, unknown: 0 });
+    expect(await room.remove("bob")).toBe(true);
+    expect(await room.members()).toMatchObject([{ connectionId: "carol" }]);
+  });
+
   test("a guest gets no clients from other nodes, and takes no part in Raft", async () => {
     const passer = guest("guest-2");
     await passer.start();
