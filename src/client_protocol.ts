@@ -181,7 +181,10 @@ export interface Published {
    * of the connections.
    */
   readonly connections: number;
-  /** How many nodes did not confirm in time. Their connections may still get the message. */
+  /**
+   * How many nodes did not confirm that all their receivers get the message. Such a node has not answered in
+   * time, or has dropped the message at a limit. Some or all of its connections may still get the message.
+   */
   readonly unknown: number;
 }
 

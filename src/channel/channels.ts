@@ -84,6 +84,8 @@ export class Channels {
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   /** The SDK clients that want to know who joins and leaves, by channel. */
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
+  /** The SDK clients that get a `missed` frame as soon as their outbox has room. */
+  readonly #lagging = new Set<Outbox>();
   /** Set from the start of this node until it has met the other nodes. */
   #joining: Promise<void> | undefined;
 
@@ -350,7 +352,7 @@ export class Channels {
       const outboxes = new Set<Outbox>();
       const stop = this.#watch(name, (event, member) => {
         const frame = encodePresence(name, event, member);
-        for (const each of outboxes) each.send(frame, frame.byteLength, () => {});
+        for (const each of outboxes) this.#notify(each, frame);
       });
       this.#feeds.set(name, feed = { outboxes, stop });
     }
@@ -450,8 +452,23 @@ export class Channels {
     const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
       const isInChannel = [...this.#audiences.audiencesOf(outbox)].some((name) => name.startsWith("c"));
-      if (isInChannel && outbox.sink.envelope !== undefined) outbox.send(frame, frame.byteLength, () => {});
+      if (isInChannel && outbox.sink.envelope !== undefined) this.#notify(outbox, frame);
     }
+  }
+
+  /**
+   * Sends an SDK client a `presence` or `missed` frame. If there is no room for the frame, the client gets one
+   * `missed` frame as soon as there is room, so that it loads the members again.
+   */
+  #notify(outbox: Outbox, frame: Bytes): void {
+    outbox.send(frame, frame.byteLength, (outcome) => {
+      if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
+      this.#lagging.add(outbox);
+      outbox.whenWritable(() => {
+        this.#lagging.delete(outbox);
+        this.#notify(outbox, encodeMissed());
+      });
+    });
   }
 
   // --- Listeners of this process ---

@@ -255,7 +255,8 @@ export interface ClientChannel {
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**
    * Called when the client has subscribed, the first time and after each reconnect. Also called when the client
-   * was connected all the time and may have missed publications, because two servers could not reach each other.
+   * was connected all the time and may have missed publications, because two servers could not reach each other,
+   * or has missed a `join` or `leave`, because too much data was waiting for the client.
    * So this is the moment to load what the channel has shown so far. `recovered` is always false in this version:
    * nobody sends the client what it has missed.
    */

@@ -164,7 +164,9 @@ export interface ClusterOptions {
   /**
    * What happens to a new message when a client reads too slowly and `outboxBytesMax` is reached. `close`:
    * the client's socket is closed. `drop`: the message is not sent, and its outcome is `backpressure`.
-   * `wait`: the message waits until the client has read enough, or until its deadline. Default `close`.
+   * `wait`: the message waits until the client has read enough, or until its deadline. Publications and
+   * broadcasts never wait for one client: `drop` and `wait` both drop them, and count the node as `unknown`.
+   * Default `close`.
    */
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**

@@ -7,6 +7,7 @@
  *   publication   1 if the payload is text, else 0 | number | remainingMs | audience | except
  *                 | length of the head | head | payload
  *   answer        number | how many connections the message was passed to
+ *                 | 1 if the node has dropped the message for an open connection, else 0
  *
  * Plain clients get the payload. SDK clients get the head and the payload together, as a `publication` frame
  * of `client_protocol.ts`. So only the node that publishes has to encode that frame.
@@ -47,6 +48,9 @@ const UNANSWERED_MAX = 10_000;
 /** How many milliseconds a publication waits before it checks again whether there is memory for it. */
 const PAUSE_MS = 1;
 
+/** The result for a node that has dropped a publication for all its connections, or has not answered. */
+const UNCONFIRMED: Published = { connections: 0, unknown: 1 };
+
 /** Who publishes a message: one of this node's connections, or this node itself. */
 export type Sender = Pick<MessageInfo, "connectionId" | "userId">;
 
@@ -84,18 +88,15 @@ export interface PublisherContext {
 
 export class Publisher implements LinkService {
   readonly #context: PublisherContext;
-  /**
-   * The answers of other nodes to publications. An answer is the number of connections to which the node has
-   * passed the publication. It is undefined if the publication could not be sent to the node.
-   */
-  readonly #answers: Requests<number | undefined>;
+  /** The answers of other nodes to publications. Each answer is the result for one node. */
+  readonly #answers: Requests<Published>;
   /** By nodeId. */
   readonly #peers = new Map<string, FrameQueue>();
   /** Publications do not wait for the answers of these nodes, which have been silent for some time. */
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
   /** The latest publication that this node is still passing on to its own connections. */
-  #passing: Promise<number> | undefined;
+  #passing: Promise<Published> | undefined;
   /** Limits the bytes of the publications that wait for `#passing`. */
   readonly #waiting: ByteBudget;
   readonly #origin: number;
@@ -127,7 +128,7 @@ export class Publisher implements LinkService {
     const message = this.#message(data, options);
     // All nodes share this copy.
     const payload = new Uint8Array(message.payload);
-    const answers: Promise<number | undefined>[] = [];
+    const answers: Promise<Published>[] = [];
     await this.#context.joined();
     this.#checkWanted(options.signal);
     const head = this.#nextHead(address, message.text);
@@ -141,10 +142,10 @@ export class Publisher implements LinkService {
         answers.push(Promise.resolve(this.#passOn(copy, message.remainingMs)));
       }
     }
-    const counts = await Promise.all(answers);
+    const results = await Promise.all(answers);
     return {
-      connections: counts.reduce<number>((sum, count) => sum + (count ?? 0), 0),
-      unknown: counts.filter((count) => count === undefined).length,
+      connections: results.reduce((sum, { connections }) => sum + connections, 0),
+      unknown: results.filter(({ unknown }) => unknown > 0).length,
     };
   }
 
@@ -179,19 +180,16 @@ export class Publisher implements LinkService {
 
   // --- To other nodes ---
 
-  /**
-   * Sends a message to a node. Resolves with the number of connections to which the node has passed the
-   * message, or with undefined if the node does not answer in time.
-   */
+  /** Sends a message to a node. Resolves with its answer, or with `UNCONFIRMED` if none comes in time. */
   async #ask(
     nodeId: string,
     { audience, except, head }: ResolvedAddress,
     { text, remainingMs }: Delivery,
     payload: Bytes,
     signal: AbortSignal | undefined,
-  ): Promise<number | undefined> {
+  ): Promise<Published> {
     const peer = this.#peers.get(nodeId);
-    if (peer === undefined) return undefined;
+    if (peer === undefined) return UNCONFIRMED;
     let frame: Frame | undefined;
     // The number 0 belongs to no request, so a late answer is ignored.
     const send = (number = 0): void => {
@@ -202,16 +200,16 @@ export class Publisher implements LinkService {
       this.#writer.text(except);
       this.#writer.bytes(head);
       frame = { head: this.#writer.take(), payload };
-      if (!peer.send(frame)) this.#answers.answered(peer.session, number, undefined);
+      if (!peer.send(frame)) this.#answers.answered(peer.session, number, UNCONFIRMED);
     };
     if (this.#suspects.has(peer.session)) {
       send();
-      return undefined;
+      return UNCONFIRMED;
     }
     try {
       return await this.#answers.ask(peer.session, "send a message", send, remainingMs, signal);
     } catch {
-      return undefined;
+      return UNCONFIRMED;
     } finally {
       if (frame !== undefined) peer.unqueue(frame);
     }
@@ -228,9 +226,9 @@ export class Publisher implements LinkService {
   frame(session: Session, lane: Lane, payload: Bytes): void {
     if (lane === CONTROL) {
       const reader = new ByteReader(payload, "the answer to a publication");
-      const [number, connections] = [reader.varint(), reader.varint()];
+      const [number, connections, unknown] = [reader.varint(), reader.varint(), reader.varint()];
       reader.end();
-      return this.#answers.answered(session, number, connections);
+      return this.#answers.answered(session, number, { connections, unknown });
     }
     const reader = new ByteReader(payload, "a publication");
     const form = reader.byte();
@@ -245,14 +243,15 @@ export class Publisher implements LinkService {
     const framed = payload.subarray(payload.byteLength - byteLength - head.byteLength);
     const copies = new Copies(data, byteLength, () => framed, { audience, except, head });
     const isTooLong = byteLength > this.#context.options.messageBytesMax;
-    const answer = (connections: number): void => {
+    const answer = ({ connections, unknown }: Published): void => {
       this.#writer.varint(number);
       this.#writer.varint(connections);
+      this.#writer.varint(unknown);
       session.send(CONTROL, PUBLISHER_PORT, this.#writer.take());
     };
-    const accepted = isTooLong ? 0 : this.#passOn(copies, remainingMs);
-    if (typeof accepted === "number") answer(accepted);
-    else void accepted?.then(answer);
+    const result = isTooLong ? UNCONFIRMED : this.#passOn(copies, remainingMs);
+    if (result instanceof Promise) void result.then(answer);
+    else answer(result);
   }
 
   writable(session: Session, lane: Lane): void {
@@ -276,16 +275,16 @@ export class Publisher implements LinkService {
 
   /**
    * Gives a message to the outboxes of an audience. Returns how many of them have accepted it. Returns a
-   * promise if the message has to wait for memory, or for an earlier message that is still waiting. Returns
-   * undefined, and drops the message, if too many bytes wait. This node then does not confirm the message.
+   * promise if the message has to wait for memory, or for an earlier message that is still waiting. Drops the
+   * message if too many bytes wait.
    */
-  #passOn(copies: Copies, remainingMs: number): number | Promise<number> | undefined {
+  #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
     const { bytes } = copies;
     const deadline = this.#context.clock.now() + remainingMs;
-    const pass = (): number | Promise<number> => this.#pass(copies, deadline);
-    if (this.#passing !== undefined && !this.#waiting.take(bytes)) return undefined;
+    const pass = (): Published | Promise<Published> => this.#pass(copies, deadline);
+    if (this.#passing !== undefined && !this.#waiting.take(bytes)) return UNCONFIRMED;
     const accepted = this.#passing?.then(pass).finally(() => this.#waiting.give(bytes)) ?? pass();
-    if (typeof accepted === "number") return accepted;
+    if (!(accepted instanceof Promise)) return accepted;
     this.#passing = accepted;
     void accepted.then(() => {
       if (this.#passing === accepted) this.#passing = undefined;
@@ -300,18 +299,20 @@ export class Publisher implements LinkService {
    * This memory may be full even if every client reads fast. Sockets send most messages at the end of the turn
    * of the event loop, so the copies for all connections are in memory until then.
    */
-  #pass(copies: Copies, deadline: number): number | Promise<number> {
+  #pass(copies: Copies, deadline: number): Published | Promise<Published> {
     const { clock, memory, receivers, heard } = this.#context;
     const { audience, except, head } = copies.to;
     heard?.(audience, copies.data, head);
     // The length of a copy for an SDK client. The copies for other clients are a little shorter.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     let accepted = 0;
-    let isDone = false;
+    let unknown = 0;
     const done = (outcome: SendOutcome): void => {
-      if (!isDone && outcome !== "delivered") accepted--;
+      if (outcome !== "delivered") accepted--;
+      // This client stays connected and misses the message, so the publisher must be told.
+      if (outcome === "backpressure") unknown = 1;
     };
-    const passOn = (connections: Iterable<Receiver>): number | Promise<number> => {
+    const passOn = (connections: Iterable<Receiver>): Published | Promise<Published> => {
       const remainingMs = deadline - clock.now();
       let waiting: Receiver[] | undefined;
       for (const connection of connections) {
@@ -327,8 +328,7 @@ export class Publisher implements LinkService {
       // Clients that subscribe from now on do not get the message. Otherwise, a client that reconnects could get
       // it twice.
       if (waiting !== undefined) return sleep(clock, PAUSE_MS).then(() => passOn(waiting));
-      isDone = true;
-      return accepted;
+      return { connections: accepted, unknown };
     };
     return passOn(receivers(audience));
   }

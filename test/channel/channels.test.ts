@@ -128,13 +128,85 @@ describe("channels", () => {
     for (const name of names) b.connect(name, 10_000);
     await sim.settle(Promise.all(names.map((name) => b.cluster.channel("news").add(name))));
     for (const { cluster } of [a, b]) {
+      const startedAt = sim.clock.now();
       const published = Array.from(
         { length: 120 },
         () => cluster.channel("news").publish("x".repeat(100_000)),
       );
       expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
+      expect(sim.clock.now() - startedAt).toBeLessThan(5_000);
     }
   });
+
+  test("publish() counts a node as `unknown` if the node finds no memory for some subscribers by the deadline", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a } = it;
+    const room = a.cluster.channel("news");
+    for (const name of ["alice", "bob"]) {
+      a.connect(name, 0);
+      await sim.settle(room.add(name));
+    }
+    const published = room.publish("x".repeat(100_000), { timeoutMs: 100 });
+    expect(await sim.settle(published)).toEqual({ connections: 1, unknown: 1 });
+  });
+
+  test("publish() counts a node as `unknown` at once if the publication is too long for that node", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const d = await sim.node("d", { messageBytesMax: 100_000 });
+    d.connect("dan");
+    await sim.settle(d.cluster.channel("news").add("dan"));
+    const startedAt = sim.clock.now();
+    const published = a.cluster.channel("news").publish("x".repeat(100_001));
+    expect(await sim.settle(published)).toEqual({ connections: 0, unknown: 1 });
+    expect(sim.clock.now() - startedAt).toBeLessThan(1_000);
+  });
+
+  test.each(["drop", "wait"] as const)(
+    "with slowConsumer %s, a full outbox does not grow, and publish() counts its node as `unknown`",
+    async (slowConsumer) => {
+      await using it = await world({ slowConsumer });
+      const { sim, a, b } = it;
+      b.connect("alice");
+      b.connect("bob", 0);
+      const room = a.cluster.channel("news");
+      await sim.settle(Promise.all([room.add("alice"), room.add("bob")]));
+      for (let count = 0; count < 30; count++) {
+        await sim.settle(room.publish("x".repeat(100_000)));
+        await sim.clock.advance(1);
+      }
+      expect(b.cluster.stats().queuedBytes).toBeLessThan(1_300_000);
+      expect(await sim.settle(room.publish("x"))).toEqual({ connections: 1, unknown: 1 });
+    },
+  );
+
+  test.each(["joins", "a partition"])(
+    "an SDK client whose outbox was full during %s is told once that it has missed something",
+    async (event) => {
+      await using it = await world({ ...ROOMS, slowConsumer: "wait" });
+      const { sim, a } = it;
+      const bob = a.connectSdk("bob", 0);
+      const room = a.cluster.channel("room:1");
+      await sim.settle(a.cluster.serving.channels.subscribe("bob", bob, "room:1", { presence: true }));
+      while ((await sim.settle(room.publish("x".repeat(100_000)))).connections > 0) {
+        await sim.clock.advance(1);
+      }
+      if (event === "joins") {
+        for (const name of ["alice", "eve"]) {
+          a.connect(name);
+          await sim.settle(room.add(name));
+        }
+      } else {
+        sim.hub.block("b", "a");
+        await sim.clock.runUntil(() => a.events.includes("down b timeout"), 60_000);
+        sim.hub.heal();
+        await sim.whole();
+      }
+      bob.bytesPerMs = Infinity;
+      await sim.clock.advance(10);
+      expect(bob.received.filter((frame) => frame[0] === KIND.missed)).toHaveLength(1);
+    },
+  );
 
   test("a connection that was removed from a channel gets nothing more from it, and a second removal resolves with false", async () => {
     await using it = await world();
