@@ -11,8 +11,9 @@ export interface Socket {
    */
   readonly isPaused?: boolean;
   /**
-   * Queues one message. The caller must not change the bytes afterwards. Returns false, and sends nothing,
-   * when the socket is no longer open. Never throws, and never drops a message from an open socket.
+   * Queues one message. The caller must not change the bytes while they are buffered. Returns false, and
+   * sends nothing, when the socket is no longer open. Never throws, and never drops a message from an open
+   * socket.
    */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /**

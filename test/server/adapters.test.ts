@@ -326,6 +326,17 @@ describe("messages", () => {
     client.close();
   });
 
+  test("an array that is changed after it was sent arrives with its new bytes when it is sent again", async () => {
+    const { client, served, received } = await fixture.standard("/plain");
+    const bytes = new Uint8Array(1);
+    for (const number of [1, 2, 3]) {
+      served.socket.send(bytes.fill(number));
+      await until("the message has arrived", () => received.length === number);
+    }
+    client.close();
+    expect(received.map((data) => new Uint8Array(data as ArrayBuffer)[0])).toEqual([1, 2, 3]);
+  });
+
   test("changing the bytes of a received message does not change other messages", async () => {
     const { client, served } = await fixture.raw("/plain");
     served.onMessage = (data) => {
@@ -392,6 +403,18 @@ describe("backpressure", () => {
     },
     20_000,
   );
+
+  test("buffered bytes do not count as sent when the client resets the connection", async () => {
+    const { client, served } = await fixture.raw("/plain");
+    client.pause();
+    for (let count = 0; count < 2_000; count++) served.socket.send(new Uint8Array(10_000));
+    await fixture.roundTrip();
+    const reported: number[] = [];
+    served.onDrain = () => void reported.push(served.socket.bufferedBytes);
+    client.destroy();
+    await until("the socket has closed", () => served.closes.length === 1);
+    expect(reported).not.toContain(0);
+  });
 
   test("bufferedBytes returns to 0 after a short message", async () => {
     const { client, served } = await fixture.raw("/plain");

@@ -325,8 +325,8 @@ const FRAMED_BYTES_MAX = 16_384;
  * message, and would write the header and the payload separately.
  */
 class Frames {
-  #data: string | Bytes = "";
-  #frame = frameOf("");
+  #data: string | Bytes | undefined = undefined;
+  #frame: Bytes | undefined = undefined;
 
   /** Returns the frame of a message. Returns undefined if the ws package should encode it. */
   of(data: string | Bytes): Bytes | undefined {
@@ -334,6 +334,11 @@ class Frames {
     if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX) return undefined;
     this.#data = data;
     return this.#frame = frameOf(data);
+  }
+
+  /** Must be called before a message is written. Afterwards, the sender may change its array and send it again. */
+  forget(): void {
+    this.#data = this.#frame = undefined;
   }
 }
 
@@ -434,6 +439,7 @@ class NodeSocket implements RawSocket {
   uncork(): void {
     if (!this.#corked) return;
     this.#corked = false;
+    this.#shared.frames.forget();
     this.#tcp.uncork();
   }
 
@@ -469,7 +475,10 @@ function attach(
 ): void {
   const raw = new NodeSocket(webSocket, tcp, shared);
   const socket = sockets.adopt(raw, wanted);
-  raw.drained = () => socket.drained();
+  raw.drained = () => {
+    // The buffer of a broken connection becomes empty, too, but its bytes were not sent.
+    if (!tcp.destroyed && !tcp.errored) socket.drained();
+  };
   webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
     socket.received(isBinary ? ownBytes(data) : data.toString());
   });
