@@ -21,8 +21,8 @@ export class IdIndex {
   #hashes = new Int32Array(SIZE_AT_FIRST);
 
   /**
-   * `ids` is the caller's array of ids. If `seed` is secret, clients cannot choose ids that have the same
-   * hash.
+   * `ids` is the caller's array of ids. A secret `seed` makes it hard for clients to choose ids that have
+   * the same hash.
    */
   constructor(ids: readonly string[], seed: number) {
     this.#ids = ids;
@@ -99,13 +99,16 @@ export class IdIndex {
   }
 
   /**
-   * Returns the FNV-1a hash (Fowler, Noll, Vo) of the id's UTF-16 code units, starting from the seed. A last
-   * step mixes the low bits.
+   * Hashes the id's UTF-16 code units, starting from the seed. Each step mixes the high bits into the low ones.
+   * Otherwise, only the low seven bits of the seed would decide which ASCII ids collide.
    */
   #hash(id: string): number {
     let hash = this.#seed;
-    for (let at = 0; at < id.length; at++) hash = Math.imul(hash ^ id.charCodeAt(at), 0x01000193);
-    hash = Math.imul(hash ^ (hash >>> 15), 0x85ebca6b);
+    for (let at = 0; at < id.length; at++) {
+      hash = Math.imul(hash ^ id.charCodeAt(at), 0xc2b2ae35);
+      hash ^= hash >>> 15;
+    }
+    hash = Math.imul(hash, 0x85ebca6b);
     return hash ^ (hash >>> 13);
   }
 }

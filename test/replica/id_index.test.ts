@@ -39,4 +39,24 @@ describe("id index", () => {
       { numRuns: 40 },
     );
   });
+
+  test("a client cannot choose ids with the same hash by guessing only the low seven bits of the seed", () => {
+    // With plain FNV-1a, all 64 ids that are made of these parts collide for each seed whose low bits are 5.
+    const parts = [["kpb9a7", "o2fjxq"], ["ips9bs", "l6cjul"], ["589qde", "00jy5p"], ["shvpgm", "yvx1y8"], [
+      "0ytji7",
+      "s0ii4h",
+    ], ["il1vf9", "qwvtwv"]];
+    const ids = parts.reduce((starts, ends) => starts.flatMap((start) => ends.map((end) => start + end)));
+    // The index reads a stored id only if its hash is the same as that of the new id.
+    let collisions = 0;
+    const watched = new Proxy(ids, {
+      get(target, slot) {
+        collisions++;
+        return Reflect.get(target, slot);
+      },
+    });
+    const index = new IdIndex(watched, 0x6b3f_a200 + 5);
+    ids.forEach((id, slot) => index.set(id, slot));
+    expect(collisions).toBe(0);
+  });
 });
