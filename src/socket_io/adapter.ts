@@ -1,6 +1,7 @@
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
 import { Acknowledgements } from "./acknowledgements.ts";
 import type { AdapterCluster, Answers, LocalServers, Member } from "./local_servers.ts";
@@ -62,7 +63,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   readonly #cluster: AdapterCluster;
   readonly #servers: LocalServers<Message>;
   readonly #events: SocketIoNamespace;
-  readonly #id: string;
+  #id: string;
+  #isClosed = false;
   /** Functions that end the waiting for acknowledgements. Called when this server closes. */
   readonly #waits = new Set<() => void>();
   /** The number of servers that got the broadcast of which Socket.IO is just counting the acknowledgements. */
@@ -79,8 +81,16 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   }
 
   override close(): void {
+    this.#isClosed = true;
     this.#servers.leave(this.#id, this.namespace);
     for (const end of this.#waits) end();
+  }
+
+  /** Socket.IO does not tell its adapters that a closed server was attached again. Only a new socket shows it. */
+  override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
+    if (this.#isClosed) this.#id = this.#servers.join(this);
+    this.#isClosed = false;
+    return super.addAll(socketId, rooms);
   }
 
   // --- What the application asks for ---
@@ -126,19 +136,13 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     countClients: (clients: number) => void,
     acknowledge: (value: unknown) => void,
   ): Promise<number> {
-    const { clock, random } = this.#cluster.serving;
-    const timeoutMs = options.flags?.timeout ?? ANSWER_MS;
+    const { random } = this.#cluster.serving;
+    const timeoutMs = timeoutOf(options.flags);
     const acks = `socket.io ack ${hex(random.bytes(8))}`;
     const stop = this.#cluster.onNodeRequest(acks, (values) => {
       for (const value of decodeCbor(values as Bytes) as Bytes[]) acknowledge(decodeValue(value));
     });
-    const end = (): void => {
-      timer.cancel();
-      this.#waits.delete(end);
-      stop();
-    };
-    const timer = clock.timer(timeoutMs, end);
-    this.#waits.add(end);
+    this.#wait(timeoutMs, stop);
     const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
     return this.#ask<number>(message, timeoutMs).then((answers) => {
       for (const clients of answers.answers) countClients(clients);
@@ -154,7 +158,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     const others = options.flags?.local === true
       ? undefined
-      : this.#ask<Bytes[]>({ type: "fetch", to: targetOf(options) }, options.flags?.timeout);
+      : this.#ask<Bytes[]>({ type: "fetch", to: targetOf(options) }, timeoutOf(options.flags));
     const own: unknown[] = await super.fetchSockets(options);
     return [...own, ...(await others)?.answers.flat().map(decodeValue) ?? []];
   }
@@ -173,6 +177,18 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
       const error = new FlotillaError("timeout", `timeout reached: missing ${missing} responses`);
       acknowledge(missing === 0 ? null : error, values);
     });
+  }
+
+  /** Calls `ended` after `timeoutMs`, when this server closes, or when the returned function is called. */
+  #wait(timeoutMs: number, ended: () => void): () => void {
+    const end = (): void => {
+      timer.cancel();
+      this.#waits.delete(end);
+      ended();
+    };
+    const timer = this.#cluster.serving.clock.timer(timeoutMs, end);
+    this.#waits.add(end);
+    return end;
   }
 
   #tell(options: BroadcastOptions, messageTo: (to: Target) => Message): void {
@@ -200,19 +216,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
         return this.#events._onServerSideEmit([...message.args]);
       case "emitWithAck":
         return this.#acknowledged(message.args);
-      case "broadcastWithAck": {
-        let clients = 0;
-        const acknowledgements = new Acknowledgements((values) =>
-          this.#cluster.requestNode(nodeId, message.acks, encodeCbor(values))
-        );
-        super.broadcastWithAck(
-          message.packet,
-          optionsOf(message.to),
-          (count) => clients = count,
-          (value: unknown) => acknowledgements.add(value),
-        );
-        return clients;
-      }
+      case "broadcastWithAck":
+        return this.#askClients(message, nodeId);
       case "fetch":
         return super.fetchSockets(optionsOf(message.to)).then((sockets) =>
           sockets.flatMap((socket) => this.#encoded(socket))
@@ -220,6 +225,25 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
       case "count":
         return true;
     }
+  }
+
+  /** Sends an event to this server's clients, and their acknowledgements to `nodeId`. Returns the number of clients. */
+  #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
+    let missing = 0;
+    const acknowledgements = new Acknowledgements((values) =>
+      this.#cluster.requestNode(nodeId, acks, encodeCbor(values))
+    );
+    const end = this.#wait(timeoutOf(to.flags), () => {
+      if (missing === 0 || !("id" in packet)) return;
+      // Socket.IO does this only on the server that has emitted the event.
+      for (const socket of this.nsp.sockets.values()) socket.acks.delete(packet.id);
+    });
+    super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
+      acknowledgements.add(value);
+      if (--missing === 0) end();
+    });
+    if (missing === 0) end();
+    return missing;
   }
 
   /**
@@ -262,6 +286,11 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
 /** Returns the number of servers, including this one. Silent nodes count as one server each. */
 function serversIn({ answers, silent }: Answers<unknown>): number {
   return 1 + answers.length + silent;
+}
+
+/** Returns how long to wait for other servers. Socket.IO accepts timeouts that the cluster refuses, such as 0. */
+function timeoutOf({ timeout = 0 }: BroadcastFlags = {}): number {
+  return timeout > 0 ? Math.min(timeout, TIMER_MS_MAX) : ANSWER_MS;
 }
 
 function targetOf({ rooms, except, flags }: BroadcastOptions): Target {

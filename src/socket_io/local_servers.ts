@@ -13,6 +13,12 @@ const REQUEST = "socket.io";
 /** A batch with more bytes is sent at once. Smaller ones are sent when the code that emits has run. */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
+ * While this many requests are in flight, a batch collects messages for `BUSY_BATCH_MS`. Otherwise, a loop that
+ * awaits after each event would make more requests than a node accepts.
+ */
+const BUSY_REQUESTS = 1_000;
+const BUSY_BATCH_MS = 1;
+/**
  * How long a message may wait for a node that does not answer. Usually, the cluster notices much earlier that the
  * node is lost.
  */
@@ -63,6 +69,7 @@ export class LocalServers<Message> {
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
   #batchBytes = 0;
+  #requestsInFlight = 0;
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
@@ -84,6 +91,8 @@ export class LocalServers<Message> {
 
   /** Removes a member. Does nothing if it has left. */
   leave(id: string, namespace: string): void {
+    // The node may shut down before the timer of the batch fires.
+    this.#flush();
     const members = this.#members.get(namespace);
     members?.delete(id);
     if (members?.size === 0) this.#members.delete(namespace);
@@ -100,7 +109,7 @@ export class LocalServers<Message> {
     this.#batch.push([sender, namespace, encoded]);
     this.#batchBytes += encoded.byteLength;
     if (this.#batchBytes > BATCH_BYTES_MAX) this.#flush();
-    else if (this.#batch.length === 1) queueMicrotask(() => this.#flush());
+    else if (this.#batch.length === 1) this.#flushLater();
   }
 
   /** Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. */
@@ -116,6 +125,11 @@ export class LocalServers<Message> {
       this.#logFailures("answers of other Socket.IO servers are missing", replies);
       return answersIn<Answer>(replies);
     });
+  }
+
+  #flushLater(): void {
+    if (this.#requestsInFlight < BUSY_REQUESTS) queueMicrotask(() => this.#flush());
+    else this.#cluster.serving.clock.timer(BUSY_BATCH_MS, () => this.#flush());
   }
 
   #flush(): void {
@@ -142,11 +156,13 @@ export class LocalServers<Message> {
     if (!this.#unanswered.take(bytes.byteLength)) {
       return [new FlotillaError("backpressure", "cannot send to other nodes: too much data is waiting")];
     }
+    this.#requestsInFlight++;
     try {
       return [...(await this.#cluster.requestNodes(REQUEST, bytes, { timeoutMs })).values()];
     } catch (thrown) {
       return [thrown instanceof FlotillaError ? thrown : new FlotillaError("not-running", reasonOf(thrown))];
     } finally {
+      this.#requestsInFlight--;
       this.#unanswered.give(bytes.byteLength);
     }
   }

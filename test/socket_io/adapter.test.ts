@@ -1,4 +1,6 @@
 import { Buffer } from "node:buffer";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { describe, expect, test } from "bun:test";
 import type { Logger } from "../../mod.ts";
 import { silentLogger } from "../../mod.ts";
@@ -80,6 +82,15 @@ describe("events for clients", () => {
     expect(heard).toEqual([numbers, numbers, numbers.filter((number) => number % ways.length !== 2)]);
   });
 
+  test("no event is lost when a loop emits more than 10,000 events, with an await after each", async () => {
+    await using servers = await three();
+    const [a] = servers.all;
+    const heard = heardBy(servers.all, "news");
+    for (let user = 0; user < 10_100; user++) await Promise.resolve(a.io.to(`user ${user}`).emit("news", 0));
+    a.io.emit("news", 1);
+    await until("all clients have the last event", () => heard.flat().length === 3);
+  });
+
   test("an event that Socket.IO cannot send is refused at the call, and the server goes on", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -122,6 +133,24 @@ describe("acknowledgements of clients", () => {
     expect(await a.io.local.timeout(5_000).emitWithAck("who")).toEqual([0]);
     const [remote] = await a.io.in(b.socket.id).fetchSockets();
     expect(await remote?.timeout(5_000).emitWithAck("who")).toBe(1);
+  });
+
+  test("all servers forget an event that their clients have not acknowledged in time", async () => {
+    await using servers = await three();
+    const heard = heardBy(servers.all, "ignored");
+    await servers.all[0].io.timeout(20).emitWithAck("ignored").catch(() => {});
+    await until("all clients have the event", () => heard.flat().length === 3);
+    await until("no socket waits", () => servers.all.every(({ socket }) => socket["acks"].size === 0));
+  });
+
+  test("a call with a timeout of 0 still reaches the other servers", async () => {
+    await using servers = await three();
+    const [a] = servers.all;
+    const heard = heardBy(servers.all, "news");
+    a.io.timeout(0).emit("news", 1, () => {});
+    await settled(servers);
+    expect(heard).toEqual([[1], [1], [1]]);
+    expect(await a.io.timeout(0).fetchSockets()).toHaveLength(3);
   });
 
   test("if a client does not acknowledge in time, the error has the acknowledgements of the others", async () => {
@@ -331,6 +360,31 @@ describe("nodes", () => {
     await a.io.sockets.adapter.serverCount();
     await adapter.close();
     expect(heard).toEqual([["news", 1]]);
+  });
+
+  test("a server that is closed and then attached again gets the events of the others", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    await b.io.close();
+    const http = createServer();
+    b.io.attach(http);
+    await new Promise<void>((resolve) => http.listen(0, "127.0.0.1", resolve));
+    const client = connectTo(`http://127.0.0.1:${(http.address() as AddressInfo).port}`);
+    const [heard] = heardBy([{ client }], "news");
+    await new Promise<void>((resolve) => client.once("connect", resolve));
+    a.io.emit("news", 1);
+    await until("the event is there", () => heard?.length === 1);
+    client.disconnect();
+  });
+
+  test("events that a server emits while it closes arrive, although its node shuts down at once", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const [heard] = heardBy([b], "left");
+    a.socket.on("disconnect", () => a.io.emit("left", "a"));
+    void a.io.close();
+    await a.cluster.shutdown();
+    await until("the event is there", () => heard?.length === 1);
   });
 
   test("several servers in one process can share a node", async () => {
