@@ -15,7 +15,7 @@ import { isConnectionId } from "../lib/ids.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
-import type { Published, PublishOptions, RouterOptions } from "../router/contract.ts";
+import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { checkClose } from "../router/checks.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import type { ClusterRouter } from "../router/router.ts";
@@ -54,7 +54,7 @@ export interface ChannelsContext {
     & Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
   /** Resolves when this node knows the other nodes. Calls that need the other nodes wait until then. */
-  readonly joined: () => Promise<void>;
+  readonly joined: Joined;
 }
 
 /** The options with which a connection of this node subscribes. */
@@ -91,7 +91,7 @@ export class Channels {
 
   /** Registers its services with the links, which must not have started. */
   constructor(context: ChannelsContext) {
-    const { links, directory, memory, clock, logger, options } = context;
+    const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
     this.#audiences = new Audiences(context);
     this.#audiences.onReunion = () => this.#reportMissed();
@@ -104,9 +104,16 @@ export class Channels {
       memory,
       clock,
       options,
-      joined: context.joined,
+      joined,
     });
-    this.#requests = new ChannelRequests({ links, port: CHANNEL_REQUESTS_PORT, clock, logger, options }, {
+    this.#requests = new ChannelRequests({
+      links,
+      port: CHANNEL_REQUESTS_PORT,
+      clock,
+      logger,
+      options,
+      joined,
+    }, {
       add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
       remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
       members: (args) => this.#page(args as PageQuery),

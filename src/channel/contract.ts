@@ -65,6 +65,9 @@ export interface Channel {
    * Sends a message to all connections that are subscribed, on all nodes. Does not wait until the clients have
    * read it. Publications of this node to one channel arrive in the order of the calls. Rejects with
    * `invalid-option`, `too-large`, `aborted` or `not-running`.
+   *
+   * A node that has just started first waits until it knows the others. If you pass `timeoutMs` and the wait
+   * takes longer, the call sends nothing, and rejects with `timeout`.
    */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**

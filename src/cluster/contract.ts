@@ -285,7 +285,8 @@ export interface Cluster {
    * Sends one message to all connections of the cluster, or of one node. Resolves as soon as the nodes have
    * passed the message to their sockets, without waiting for slow clients. While the memory for clients
    * (`clientBytesMax`) is full, the nodes wait until there is room. Rejects with `invalid-option`,
-   * `too-large`, `aborted`, `not-running`, or `not-found` if `nodeId` names no connected node.
+   * `too-large`, `aborted`, `not-running`, or `not-found` if `nodeId` names no connected node. A node that has
+   * just started waits like `requestNodes()`, and may reject with `timeout`.
    */
   broadcast(data: string | Uint8Array, options?: BroadcastOptions): Promise<Published>;
   /**
@@ -316,8 +317,9 @@ export interface Cluster {
   onNodeRequest(name: string, handler: NodeRequestHandler): Unsubscribe;
   /**
    * Asks one node and resolves with its reply. `timeoutMs` is `deliveryTimeoutMs` by default. Rejects with
-   * `node-lost`, `timeout`, `aborted`, `backpressure`, `too-large`, `handler-failed`, or `unsupported` if the
-   * node has no handler for this name.
+   * `node-lost`, `timeout`, `aborted`, `backpressure`, `too-large`, `handler-failed`, `not-running`, or
+   * `unsupported` if the node has no handler for this name. If this node has just started and is not connected
+   * to that node yet, it waits like `requestNodes()`.
    */
   requestNode(
     nodeId: string,
@@ -326,9 +328,12 @@ export interface Cluster {
     options?: NodeRequestOptions,
   ): Promise<string | Bytes>;
   /**
-   * Asks all connected nodes and this one. Resolves with the reply or the error of each node, by nodeId. A node
-   * that has just started first waits until it knows the others (see `ready`). Rejects with `invalid-option` or
-   * `not-running`.
+   * Asks all connected nodes and this one. Resolves with the reply or the error of each node, by nodeId. Rejects
+   * with `invalid-option` or `not-running`.
+   *
+   * A node that has just started first waits until it knows the others (see `ready`). If `timeoutMs` or `signal`
+   * ends this wait, the call sends nothing, and rejects with `timeout` or `aborted`. Without `timeoutMs`, the
+   * default deadline counts from the end of the wait.
    */
   requestNodes(
     name: string,

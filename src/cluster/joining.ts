@@ -1,7 +1,9 @@
 import type { Channels } from "../channel/channels.ts";
 import type { Directory } from "../directory/directory.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
+import { FlotillaError } from "../lib/errors.ts";
 import type { ClusterLinks } from "../link/links.ts";
+import type { DeliverOptions } from "../router/contract.ts";
 
 /** How long a new node looks for the other nodes and their connections. */
 const JOIN_MS_MAX = 5_000;
@@ -13,7 +15,9 @@ export class Joining {
   readonly #directory: Pick<Directory, "joining" | "synced">;
   readonly #channels: Pick<Channels, "synced">;
   readonly #clock: Clock;
-  readonly #done = Promise.withResolvers<void>();
+  /** The functions that resume the waiting calls, oldest first. */
+  readonly #waiting = new Set<() => void>();
+  #isDone = false;
   #polling: Timer | undefined;
 
   constructor(
@@ -28,9 +32,27 @@ export class Joining {
     this.#clock = clock;
   }
 
-  /** Resolves when the node has joined, has waited long enough, or stops. */
-  get done(): Promise<void> {
-    return this.#done.promise;
+  /** Resolves when the node has joined, has waited long enough, or stops. See `Joined`. */
+  wait(action: string, { timeoutMs, signal }: DeliverOptions = {}): Promise<number | undefined> {
+    if (this.#isDone) return Promise.resolve(timeoutMs);
+    const start = this.#clock.now();
+    return new Promise((resolve, reject) => {
+      const end = (code?: "timeout" | "aborted"): void => {
+        this.#waiting.delete(end);
+        timer?.cancel();
+        signal?.removeEventListener("abort", abort);
+        if (code === undefined) {
+          return resolve(timeoutMs && Math.max(start + timeoutMs - this.#clock.now(), 1));
+        }
+        const why = code === "timeout" ? "the deadline passed" : "the caller's signal fired";
+        reject(new FlotillaError(code, `cannot ${action}: ${why} before this node had met the others`));
+      };
+      const abort = (): void => end("aborted");
+      const timer = timeoutMs === undefined ? undefined : this.#clock.timer(timeoutMs, () => end("timeout"));
+      this.#waiting.add(end);
+      signal?.addEventListener("abort", abort);
+      if (signal?.aborted === true) abort();
+    });
   }
 
   /** Must be called when the links have started. */
@@ -47,6 +69,7 @@ export class Joining {
   stop(): void {
     this.#polling?.cancel();
     this.#directory.joining = false;
-    this.#done.resolve();
+    this.#isDone = true;
+    for (const resume of this.#waiting) resume();
   }
 }

@@ -12,7 +12,12 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { RAFT_PORT, type RaftPart, type ReplicatedMap, type WaitOptions } from "../raft/contract.ts";
-import { NODE_REQUESTS_PORT, type Published, ROUTER_DEFAULTS } from "../router/contract.ts";
+import {
+  type DeliverOptions,
+  NODE_REQUESTS_PORT,
+  type Published,
+  ROUTER_DEFAULTS,
+} from "../router/contract.ts";
 import { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { ClusterStreams } from "../stream/streams.ts";
@@ -119,10 +124,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       random: options.random,
       logger,
       options: { ...options, ...routerOptions },
-      joined: async () => {
-        this.#checkRunning("use channels");
-        await this.#joining.done;
-      },
+      joined: (options) => this.#joined("use channels", options),
     });
     this.#nodeRequests = new NodeRequests({
       links,
@@ -130,6 +132,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       clock,
       logger,
       options: routerOptions,
+      joined: (options) => this.#joined("ask other nodes", options),
     });
     this.#events = new Emitter(logger);
     this.#statuses = new NodeStatuses(links);
@@ -299,16 +302,12 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly requestNode: Cluster["requestNode"] = (nodeId, topic, data, options) =>
     this.#nodeRequests.request(nodeId, topic, data, options);
   readonly requestNodes: Cluster["requestNodes"] = (topic, data, options) =>
-    this.#nodeRequests.requestAll(
-      async () => {
-        this.#checkRunning("ask all nodes");
-        await this.#joining.done;
-        return this.#upNodeIds;
-      },
-      topic,
-      data,
-      options,
-    );
+    this.#nodeRequests.requestAll(() => this.#upNodeIds, topic, data, options);
+
+  async #joined(action: string, options?: DeliverOptions): Promise<number | undefined> {
+    this.#checkRunning(action);
+    return await this.#joining.wait(action, options);
+  }
 
   /** This node, and all nodes that are connected to it. */
   get #upNodeIds(): string[] {
@@ -467,8 +466,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   async listConnections(options: ListOptions): Promise<ConnectionPage> {
-    this.#checkRunning("list connections");
-    await this.#joining.done;
+    await this.#joined("list connections");
     return await this.#parts.directory.list(options);
   }
 

@@ -48,6 +48,14 @@ export interface DeliverOptions {
 /** The options for sending one message to many connections at once. */
 export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
 
+/**
+ * Waits until this node knows the other nodes. Calls resolve in order, each with the rest of its `timeoutMs`, if
+ * it has one. Rejects with `timeout`, `aborted` or `not-running`.
+ *
+ * Do not pass the default deadline: one silent node would use all of it, and no node would get the message.
+ */
+export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
+
 export interface RouterOptions {
   /** The default for `timeoutMs`, in milliseconds. */
   readonly deliveryTimeoutMs: number;

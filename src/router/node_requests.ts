@@ -31,7 +31,7 @@ import {
 import { type Frame, FrameQueue } from "../link/frame_queue.ts";
 import { Requests } from "../link/requests.ts";
 import { deliveryOf } from "./checks.ts";
-import type { DeliverOptions, RouterOptions } from "./contract.ts";
+import type { DeliverOptions, Joined, RouterOptions } from "./contract.ts";
 import { asText } from "./frames.ts";
 
 /** How many requests to one node may wait for a reply. Further ones are rejected with `backpressure`. */
@@ -56,13 +56,14 @@ export interface NodeRequestsContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "waitingBytesMax">;
+  readonly joined: Joined;
 }
 
 /** A request that was checked. */
 interface Question {
   readonly topic: string;
   readonly data: string | Bytes;
-  readonly timeoutMs: number;
+  timeoutMs: number;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -80,6 +81,8 @@ export class NodeRequests implements LinkService {
   readonly #replies: Requests<string | Bytes | FlotillaError>;
   /** By nodeId. */
   readonly #peers = new Map<string, RequestPeer>();
+  /** How many requests wait until this node knows the other nodes, by nodeId. Later ones must not overtake them. */
+  readonly #waiting = new Map<string, number>();
   readonly #writer = new ByteWriter();
 
   /** Registers itself with the links, which must not have started. */
@@ -122,22 +125,39 @@ export class NodeRequests implements LinkService {
     data: string | Uint8Array,
     options: NodeRequestOptions = {},
   ): Promise<string | Bytes> {
-    return await this.#request(nodeId, this.#question(topic, data, options));
+    const question = this.#question(topic, data, options);
+    const isConnected = nodeId === this.#context.links.nodeId || this.#peers.has(nodeId);
+    if (!isConnected || this.#waiting.has(nodeId)) {
+      this.#countWaiting(nodeId, 1);
+      try {
+        question.timeoutMs = await this.#context.joined(options) ?? question.timeoutMs;
+      } finally {
+        this.#countWaiting(nodeId, -1);
+      }
+    }
+    return await this.#request(nodeId, question);
+  }
+
+  #countWaiting(nodeId: string, change: number): void {
+    const count = (this.#waiting.get(nodeId) ?? 0) + change;
+    if (count === 0) this.#waiting.delete(nodeId);
+    else this.#waiting.set(nodeId, count);
   }
 
   /**
-   * Makes the same request to the nodes that `nodeIds` resolves with. Resolves with the reply or the error of
+   * Makes the same request to the nodes that `nodeIds` returns. Resolves with the reply or the error of
    * each, by nodeId.
    */
   async requestAll(
-    nodeIds: () => Promise<Iterable<string>>,
+    nodeIds: () => Iterable<string>,
     topic: string,
     data: string | Uint8Array,
     options: NodeRequestOptions = {},
   ): Promise<Map<string, string | Bytes | FlotillaError>> {
     const question = this.#question(topic, data, options);
+    question.timeoutMs = await this.#context.joined(options) ?? question.timeoutMs;
     const replies = new Map<string, string | Bytes | FlotillaError>();
-    await Promise.all([...await nodeIds()].map(async (nodeId) => {
+    await Promise.all([...nodeIds()].map(async (nodeId) => {
       try {
         replies.set(nodeId, await this.#request(nodeId, question));
       } catch (thrown) {

@@ -34,7 +34,13 @@ import {
 import { type Frame, FrameQueue } from "../link/frame_queue.ts";
 import { Requests } from "../link/requests.ts";
 import { deliveryOf } from "./checks.ts";
-import { type Published, PUBLISHER_PORT, type PublishOptions, type RouterOptions } from "./contract.ts";
+import {
+  type Joined,
+  type Published,
+  PUBLISHER_PORT,
+  type PublishOptions,
+  type RouterOptions,
+} from "./contract.ts";
 import type { Delivery } from "./delivery.ts";
 import { asText } from "./frames.ts";
 
@@ -83,7 +89,7 @@ export interface PublisherContext {
   readonly clock: Clock;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
   /** Resolves when this node knows the other nodes. Publications wait for it. */
-  readonly joined: () => Promise<void>;
+  readonly joined: Joined;
 }
 
 export class Publisher implements LinkService {
@@ -117,7 +123,7 @@ export class Publisher implements LinkService {
    * clients have read it. Publications from this node to one connection arrive in the order of the calls. The
    * application may change `data` after the call.
    *
-   * @throws FlotillaError `invalid-option`, `too-large`, `aborted` or `not-running`
+   * @throws FlotillaError `invalid-option`, `too-large`, `timeout`, `aborted` or `not-running`
    */
   async publish(
     address: Address,
@@ -129,7 +135,7 @@ export class Publisher implements LinkService {
     // All nodes share this copy.
     const payload = new Uint8Array(message.payload);
     const answers: Promise<Published>[] = [];
-    await this.#context.joined();
+    message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
     this.#checkWanted(options.signal);
     const head = this.#nextHead(address, message.text);
     const to = { audience: address.audience, except: address.except ?? "", head };

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { FlotillaError } from "../../mod.ts";
+import { type Cluster, type DeliverOptions, FlotillaError } from "../../mod.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -117,7 +117,7 @@ describe("requests between nodes", () => {
   test("a request rejects when its node is unknown, fails, or takes too long", async () => {
     const { sim, a, b } = await three();
     b.cluster.onNodeRequest("never", () => new Promise(() => {}));
-    expect(await codeOf(a.cluster.requestNode("nobody", "never", ""))).toBe("node-lost");
+    expect(await codeOf(sim.settle(a.cluster.requestNode("nobody", "never", "")))).toBe("node-lost");
     expect(await codeOf(sim.settle(a.cluster.requestNode("b", "never", "", { timeoutMs: 10 })))).toBe(
       "timeout",
     );
@@ -169,6 +169,75 @@ describe("requests between nodes", () => {
     expect(await codeOf(sim.settle(a.cluster.requestNode("b", "long", long)))).toBe("too-large");
     expect(await codeOf(sim.settle(a.cluster.requestNode("b", "long", "")))).toBe("too-large");
     expect(await codeOf(a.cluster.requestNode("b", "", ""))).toBe("invalid-option");
+    await sim.stop();
+  });
+});
+
+describe("a node that has just started", () => {
+  /** Starts the node `d`, which meets `a` at once, and waits 5 s for the silent node `c`. */
+  async function joining(): Promise<{ sim: SimCluster; a: SimClusterNode; cluster: Cluster }> {
+    const { sim, a, c } = await three();
+    c.clock.pause();
+    sim.clock.timer(10_000, () => c.clock.resume());
+    const { cluster } = await sim.node("d");
+    return { sim, a, cluster };
+  }
+
+  test("requestNode() waits for a node that is not connected yet, and keeps the order of the calls", async () => {
+    const { sim, a, cluster } = await joining();
+    const seen: unknown[] = [];
+    a.cluster.onNodeRequest("count", (data) => void seen.push(data));
+    const first = codeOf(cluster.requestNode("a", "count", "1"));
+    const unknown = codeOf(cluster.requestNode("nobody", "count", ""));
+    await sim.clock.advance(1_000);
+    const second = codeOf(cluster.requestNode("a", "count", "2"));
+    expect(await sim.settle(Promise.all([first, second, unknown]))).toEqual([
+      "resolved",
+      "resolved",
+      "node-lost",
+    ]);
+    expect(seen).toEqual(["1", "2"]);
+    await sim.stop();
+  });
+
+  test("requestNode() asks a connected node at once", async () => {
+    const { sim, a, cluster } = await joining();
+    a.cluster.onNodeRequest("echo", (data) => data);
+    await sim.clock.advance(1_000);
+    expect([await sim.settle(cluster.requestNode("a", "echo", "x")), cluster.ready]).toEqual(["x", false]);
+    await sim.stop();
+  });
+
+  test.each<[string, (cluster: Cluster, options: DeliverOptions) => Promise<unknown>]>([
+    ["requestNode", (cluster, options) => cluster.requestNode("c", "echo", "", options)],
+    ["requestNodes", (cluster, options) => cluster.requestNodes("echo", "", options)],
+    ["publish", (cluster, options) => cluster.channel("news").publish("", options)],
+    ["broadcast", (cluster, options) => cluster.broadcast("", options)],
+  ])("%s() stops waiting for the other nodes at its deadline, or when its signal fires", async (_, call) => {
+    const { sim, cluster } = await joining();
+    const controller = new AbortController();
+    const calls = [{ timeoutMs: 100 }, { signal: controller.signal }, { signal: AbortSignal.abort() }]
+      .map((options) => codeOf(call(cluster, options)));
+    controller.abort();
+    expect(await sim.settle(Promise.all(calls))).toEqual(["timeout", "aborted", "aborted"]);
+    expect(cluster.ready).toBe(false);
+    await sim.stop();
+  });
+
+  test("the wait for the other nodes counts towards timeoutMs", async () => {
+    const { sim, a, cluster } = await joining();
+    a.cluster.onNodeRequest("never", () => new Promise(() => {}));
+    const start = sim.clock.now();
+    await sim.settle(cluster.requestNodes("never", "", { timeoutMs: 6_000 }));
+    expect(Math.round((sim.clock.now() - start) / 1_000)).toBe(6);
+    await sim.stop();
+  });
+
+  test("publications with and without timeoutMs arrive in order after the longest wait", async () => {
+    const { sim, a, cluster } = await joining();
+    const sink = a.connect("alice");
+    await sim.settle(Promise.all([cluster.broadcast("1", { timeoutMs: 6_000 }), cluster.broadcast("2")]));
+    expect(sink.received).toEqual(["1", "2"]);
     await sim.stop();
   });
 });
