@@ -285,3 +285,29 @@ test("onMessage gets the identity of the client", async () => {
   expect(heard).toEqual([["ann", "hello"]]);
   ann.close();
 });
+
+test("an SDK client is subscribed again after authorize has failed once during a renewal", async () => {
+  let lifetimeMs = 1_000;
+  let asked = 0;
+  await using node = await serveNode({ nodeId: "c", dev: true, raft: false, logger: silentLogger }, {
+    authenticate: () => ({ expiresAt: Date.now() + lifetimeMs }),
+    authorize: () => {
+      if (++asked !== 2) return true;
+      lifetimeMs = 3_600_000;
+      throw new Error("the database is down");
+    },
+  });
+  const client = await sdk(node);
+  const events: unknown[] = [];
+  client.on("disconnect", ({ code }) => void events.push(code));
+  const news = client.channel("news");
+  news.on("subscribed", () => void events.push("subscribed"));
+  news.on("removed", () => void events.push("removed"));
+  news.on("message", (data) => void events.push(data));
+  await news.subscribe();
+  await until("the second subscription", () => events.length === 3);
+  await node.cluster.channel("news").publish("hello");
+  await until("the publication", () => events.length === 4);
+  expect(events).toEqual(["subscribed", 1011, "subscribed", "hello"]);
+  client.close();
+});
