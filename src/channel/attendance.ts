@@ -13,7 +13,7 @@ interface Person {
 interface Place {
   /** The key of the person to whom the connection belongs. */
   readonly person: string;
-  readonly nodeId: string;
+  readonly member: Member;
 }
 
 /**
@@ -26,7 +26,7 @@ export class Attendance {
   readonly #silentMsOf: (nodeId: string) => number;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
-  /** The person and the node of each connection, by connectionId. */
+  /** The person and the details of each connection, by connectionId. */
   readonly #places = new Map<string, Place>();
 
   /**
@@ -71,7 +71,7 @@ export class Attendance {
       this.#people.delete(place.person);
       this.#emit("leave", person.member);
     };
-    const delayMs = this.#leaveDelayMs - this.#silentMsOf(place.nodeId);
+    const delayMs = this.#leaveDelayMs - this.#silentMsOf(place.member.nodeId);
     if (isFinal || delayMs <= 0) leave();
     else person.absence = this.#clock.timer(delayMs, leave);
   }
@@ -82,6 +82,11 @@ export class Attendance {
     return people.filter(({ absence }) => absence !== undefined).map(({ member }) => member);
   }
 
+  /** Returns the details of a connection, until `absent()` is called for the connection. */
+  memberOf(connectionId: string): Member | undefined {
+    return this.#places.get(connectionId)?.member;
+  }
+
   stop(): void {
     for (const { absence } of this.#people.values()) absence?.cancel();
     this.#people.clear();
@@ -90,13 +95,13 @@ export class Attendance {
 
   /** Returns whether the person is new to the channel. */
   #came(member: Member): boolean {
-    const { connectionId, userId, nodeId } = member;
+    const { connectionId, userId } = member;
     const key = userId === null ? `connection ${connectionId}` : `user ${userId}`;
     const earlier = this.#places.get(connectionId)?.person;
     // The connection may belong to another user now, if its id was registered again.
     if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);
     const person = this.#people.get(key);
-    this.#places.set(connectionId, { person: key, nodeId });
+    this.#places.set(connectionId, { person: key, member });
     if (person === undefined) {
       this.#people.set(key, { member, connections: 1, absence: undefined });
       return true;

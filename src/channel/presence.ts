@@ -76,9 +76,11 @@ export class Presence {
    * so the listener must already know the member.
    */
   members(channel: string): Member[] {
-    const members = this.#watches.get(channel)?.attendance.awaited() ?? [];
+    const attendance = this.#watches.get(channel)?.attendance;
+    const members = attendance?.awaited() ?? [];
     for (const id of this.#members.get(channel) ?? []) {
-      const member = this.#member(id);
+      // The table drops the claims of a dead node at once, but `attendance` learns that in a later turn.
+      const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
     return members;

@@ -430,6 +430,21 @@ describe("members", () => {
     expect([left, await sim.settle(room.members())]).toEqual([["bob"], []]);
   });
 
+  test("a node that listens to `leave` still lists a member at the moment when the member's node goes down", async () => {
+    const sim = new SimCluster(1);
+    const options = { channels: { room: { presence: true } } };
+    const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+    await sim.whole();
+    const room = a.cluster.channel("room");
+    room.on("leave", () => {});
+    b.connect("alice");
+    await sim.settle(room.add("alice"));
+    const listed = new Promise((resolve) => a.cluster.on("nodedown", () => resolve(room.members())));
+    sim.hub.partition([["b"]]);
+    expect(await sim.settle(listed)).toMatchObject([{ connectionId: "alice" }]);
+    await sim.stop();
+  });
+
   test("a node that has just started emits no `join` for members that had joined before", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
