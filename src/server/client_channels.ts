@@ -2,6 +2,7 @@ import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
+import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
@@ -24,6 +25,9 @@ export class ClientChannels {
   readonly #rights = new Map<string, Promise<MemberOptions>>();
   /** The checks for which publications wait, by channel. Undefined until the client publishes, to save memory. */
   #publishChecks: Map<string, Promise<unknown>> | undefined;
+  /** By channel: resolves when the next request for the members may start. Undefined until the client asks. */
+  #listings: Map<string, Promise<void>> | undefined;
+  #hasEnded = false;
   /** How many times rights were taken back. */
   #revocations = 0;
   /** The channels that the identity lists. The client may subscribe there. */
@@ -71,11 +75,42 @@ export class ClientChannels {
         return JSON.stringify(await channels.publish(message.channel, message.data, {}, sender));
       }
       case TOPIC.members:
-        await this.#check("presence", textOf(data));
-        return JSON.stringify(await channels.members(textOf(data)));
+        return await this.#membersInTurn(textOf(data));
       default:
         throw new FlotillaError("unsupported", `this node does not know requests with the topic ${topic}`);
     }
+  }
+
+  /** Must be called when the client's socket has closed. */
+  ended(): void {
+    this.#hasEnded = true;
+  }
+
+  /**
+   * Lists the members of a channel at most once in each turn of the event loop. A request has a few bytes, but its
+   * reply may have megabytes. Answering a burst of requests at once would block the node and fill its memory.
+   */
+  #membersInTurn(channel: string): Promise<string> {
+    const listings = this.#listings ??= new Map<string, Promise<void>>();
+    const list = listings.get(channel)?.then(() => this.#members(channel)) ?? this.#members(channel);
+    const pause = async (): Promise<void> => {
+      if (!this.#hasEnded) await sleep(this.#serving.clock, 0);
+      if (listings.get(channel) === done) listings.delete(channel);
+    };
+    const done = list.then(pause, pause);
+    listings.set(channel, done);
+    return list;
+  }
+
+  async #members(channel: string): Promise<string> {
+    if (this.#hasEnded) {
+      throw new FlotillaError(
+        "node-lost",
+        `cannot ${VERBS.presence} ${shown(channel)}: the connection was lost`,
+      );
+    }
+    await this.#check("presence", channel);
+    return JSON.stringify(await this.#serving.channels.members(channel));
   }
 
   /** Subscribes the client if it may do that. If this fails, the client is not subscribed, even if it was before. */

@@ -443,6 +443,7 @@ class Client implements ConnectionSink {
     if (code === CLOSE.tooLarge) this.#cluster.serving.countRejection("too-large");
     if (code === CLOSE.unfinished) this.#cluster.serving.countRejection("unfinished");
     if (code === ABNORMAL) this.#cluster.serving.countRejection("vanished");
+    this.#ownChannels?.ended();
     this.#cluster.unregisterConnection(this.#connectionId, this);
   }
 

@@ -76,6 +76,23 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client that floods the node with members() gets one list in each turn, and none after it has gone", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});
+    const codes: string[] = [];
+    for (let count = 0; count < 4; count++) {
+      void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
+    }
+    await sim.clock.runUntil(() => codes.length >= 2);
+    expect(codes.length).toBe(2);
+    channels.ended();
+    await sim.clock.runUntil(() => codes.length === 4);
+    expect(codes).toEqual(["resolved", "resolved", "node-lost", "node-lost"]);
+    await sim.stop();
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
