@@ -421,17 +421,19 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /** See `Serving.reply`. */
-  async reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void> {
+  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void> {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
-    if (outbox?.sink !== sink) return;
+    if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    let reply = await frame;
-    while (!outbox.sendReply(reply)) {
-      // Replaces a long reply with an error, because long replies that wait could fill the memory.
-      reply = withoutData(reply);
-      await new Promise<void>((resolve) => outbox.whenWritable(resolve));
-    }
-    outbox.openRequests--;
+    // With `await frame`, the promise would keep the long reply in memory during the whole loop.
+    return frame.then(async (reply) => {
+      while (!outbox.sendReply(reply)) {
+        // Replaces a long reply with an error, because long replies that wait could fill the memory.
+        reply = withoutData(reply);
+        await new Promise<void>((resolve) => outbox.whenWritable(resolve));
+      }
+      outbox.openRequests--;
+    });
   }
 
   /** See `Serving.channels`. */
