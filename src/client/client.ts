@@ -267,6 +267,7 @@ export class Client implements FlotillaClient {
   /** Sends everything that has waited for a connection. */
   #use(connection: ServerConnection): void {
     this.#connection = connection;
+    connection.inUse = true;
     this.#connectionId = connection.connectionId;
     this.#nodeId = connection.nodeId;
     this.#openedAt = this.#settings.clock.now();

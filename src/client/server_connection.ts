@@ -50,6 +50,8 @@ export class ServerConnection implements StreamFeedback {
   isAwaited: () => boolean = () => false;
   /** Called when the connection has ended, also before `start()`. */
   over: () => void = () => {};
+  /** Whether `onConnect` has finished. From then on, replies do not overtake events that are held back. */
+  inUse = false;
   readonly #messageBytesMax: number;
   readonly #socket: Socket;
   readonly #settings: ClientSettings;
@@ -147,7 +149,8 @@ export class ServerConnection implements StreamFeedback {
   received(data: string | Bytes): void {
     this.#watch.heard();
     const isEvent = typeof data === "string" || (data[0] !== KIND.reply && data[0] !== KIND.long);
-    if (isEvent && this.#events === undefined) this.#held.push(data);
+    const mustWait = isEvent || (this.inUse && this.#held.length > 0);
+    if (mustWait && this.#events === undefined) this.#held.push(data);
     else this.#take(data);
   }
 

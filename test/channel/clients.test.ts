@@ -11,6 +11,7 @@ import {
 import { codeOf } from "../support/code_of.ts";
 import { freePort } from "../support/free_port.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
+import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 
 const accesses: string[] = [];
@@ -195,6 +196,23 @@ describe("SDK clients in channels", () => {
     expect(await subscribed).toBe("unauthorized");
     expect(await ann.channel("crossing").members()).toEqual([]);
     ann.close();
+  });
+
+  test("the reply to subscribe() does not overtake a removal that a new client still holds back", async () => {
+    decide = () => true;
+    // The client holds back its first events until this clock advances.
+    const clock = new SimClock();
+    await using client = await connect(`${a.url}/ws`, { logger: silentLogger, clock });
+    const room = a.cluster.channel("held");
+    await room.add(client.connectionId);
+    await room.remove(client.connectionId);
+    const subscribed = codeOf(client.channel("held").subscribe());
+    await until("the subscription", async () => (await b.cluster.channel("held").members()).length === 1);
+    // During this round trip, the reply reaches the client.
+    await b.cluster.channel("held").members();
+    await clock.advance(1);
+    expect(await subscribed).toBe("unauthorized");
+    expect(await client.channel("held").members()).toEqual([]);
   });
 
   test("a client gets an error when authorize throws, and can try again", async () => {
