@@ -1,3 +1,6 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { root } from "./install.mjs";
 import { runsOnOne, testFiles } from "./runner.mjs";
 
 /**
@@ -148,4 +151,14 @@ export const scenarios = {
       "test/processes/ends_by_itself.mixed.test.ts",
     ],
   },
+};
+
+const listed = new Set(Object.values(scenarios).flatMap(({ files, reduced }) => reduced ? [] : files));
+const isScaled = (file) => readFileSync(join(root, file), "utf8").includes('/support/scale.ts"');
+
+// This list is computed, so that every case that `npm test` leaves out belongs to a scenario.
+scenarios.remaining = {
+  claim:
+    "The tests that npm test shortens, and that no other scenario has, pass with all their cases and rounds.",
+  files: testFiles().filter((file) => !listed.has(file) && isScaled(file)),
 };
