@@ -23,7 +23,8 @@ const ROOMS = ["room:1", "room:2", "plain"];
 const LISTENERS_PER_ROOM = 4;
 const PUBLICATIONS_PER_TURN = 2;
 const TURN_MS = 20;
-const CUT_MS = 3_000;
+/** A short cut only makes a node suspect. After a long one, the other nodes consider it down. */
+const CUT_MS = { short: 3_000, long: 7_000 };
 const FAULT_PAUSE_MS = 4_000;
 /** How long a message may take on a busy machine until it has arrived. */
 const ARRIVAL_MS = 5_000;
@@ -33,10 +34,10 @@ class RoomNode {
   readonly port: number;
   /** The times at which the process began and ended. */
   readonly runs: { readonly from: number; to: number }[] = [];
-  readonly #job: RoomNodeJob;
+  readonly #job: Omit<RoomNodeJob, "cutMs">;
   #child: Child | undefined;
 
-  constructor(runtime: Runtime, job: RoomNodeJob) {
+  constructor(runtime: Runtime, job: Omit<RoomNodeJob, "cutMs">) {
     this.runtime = runtime;
     this.port = job.port;
     this.#job = job;
@@ -48,7 +49,8 @@ class RoomNode {
 
   async start(): Promise<void> {
     const [command, args] = commandFor(this.runtime, `${ROOT}/test/processes/rooms/room_node.ts`);
-    const env = { FLOTILLA_ROOM_NODE: JSON.stringify(this.#job) };
+    const cutMs = this.runs.length % 2 === 0 ? CUT_MS.short : CUT_MS.long;
+    const env = { FLOTILLA_ROOM_NODE: JSON.stringify({ ...this.#job, cutMs }) };
     this.runs.push({ from: Date.now(), to: Infinity });
     this.#child = startChild(command, args, { env });
     await this.#child.waitFor(/^ready$/m);
@@ -134,7 +136,6 @@ async function hold(transport: WaySettings, seed: number): Promise<Record<string
       nodes: addresses,
       log: join(folder, runtime),
       transport,
-      cutMs: CUT_MS,
     })
   );
   const listeners: Listener[] = [];
