@@ -81,6 +81,7 @@ export class Audiences {
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
       ...serviceOf(this.#memberReplication),
+      suspect: (session, suspected) => this.#memberReplication.suspect(session, suspected),
       up: (session) => {
         const { nodeId, incarnation } = session;
         this.#presence.nodeUp(nodeId);
@@ -217,9 +218,16 @@ export class Audiences {
     return this.#subscriptions.listen(audience);
   }
 
-  /** Resolves when all connected nodes know the audiences that this node has now. */
-  async confirmed(): Promise<void> {
-    await Promise.all([this.#replication.confirmed(), this.#memberReplication.confirmed()]);
+  /**
+   * Resolves when all connected nodes send the audience's publications to this node. This includes suspect nodes,
+   * because they may still be publishing. With presence, also waits until the nodes that are not suspect know the
+   * members.
+   */
+  async confirmed(audience: string): Promise<void> {
+    const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
+    const isKnown = this.#replication.isConfirmed(this.#subscriptions.changeOf(audience));
+    if (!isKnown) await this.#replication.confirmed();
+    await members;
   }
 
   #hasPresence(audience: string): boolean {
@@ -235,7 +243,6 @@ function serviceOf(replication: Replication): LinkService {
   return {
     up: (session) => replication.up(session),
     frame: (session, _lane, frame) => replication.frame(session, frame),
-    suspect: (session, suspected) => replication.suspect(session, suspected),
     down: (session) => replication.down(session),
   };
 }

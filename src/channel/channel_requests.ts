@@ -1,5 +1,5 @@
 import { FlotillaError, knownErrorCode } from "../lib/errors.ts";
-import { NodeRequests, type NodeRequestsContext } from "../router/node_requests.ts";
+import { type NodeRequestOptions, NodeRequests, type NodeRequestsContext } from "../router/node_requests.ts";
 
 type Handler = (args: unknown) => unknown;
 
@@ -35,14 +35,14 @@ export class ChannelRequests {
   }
 
   /** Calls the handler `name` of a node, which may be this one. */
-  async call(nodeId: string, name: string, args: unknown): Promise<unknown> {
+  async call(nodeId: string, name: string, args: unknown, options?: NodeRequestOptions): Promise<unknown> {
     if (nodeId === this.#nodeId) {
       // The caller may be a listener of `join` or `leave`. The change that caused the event must finish first.
       await Promise.resolve();
       return await this.#handlers[name]?.(args);
     }
     const answer = JSON.parse(
-      String(await this.#requests.request(nodeId, name, JSON.stringify(args))),
+      String(await this.#requests.request(nodeId, name, JSON.stringify(args), options)),
     ) as Answer;
     if ("error" in answer) throw new FlotillaError(knownErrorCode(answer.error.code), answer.error.message);
     return answer.value;

@@ -12,11 +12,13 @@ import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { checkClose } from "../router/checks.ts";
+import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { Audiences, type ChannelPresence } from "./audiences.ts";
@@ -295,13 +297,13 @@ export class Channels {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
     this.#subscribe(connection, name, infoOf(options), options.presence === true);
-    await this.#confirmed();
+    await this.#confirmed(name);
   }
 
-  /** Resolves when the other nodes know this node's subscriptions. A new node must first meet those nodes. */
-  async #confirmed(): Promise<void> {
+  /** Resolves when the other nodes know of a subscription to the channel. A new node must first meet those nodes. */
+  async #confirmed(name: string): Promise<void> {
     if (this.#joining !== undefined) await this.#joining;
-    await this.#audiences.confirmed();
+    await this.#audiences.confirmed(channelAudience(name));
   }
 
   /** Ends a subscription. Returns false if there was none. */
@@ -369,7 +371,10 @@ export class Channels {
   // --- Connections of any node ---
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
-    await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) });
+    const { deliveryTimeoutMs, peerTimeoutMs } = this.#context.options;
+    // The node with the connection may have to wait until a silent node is down.
+    const timeoutMs = Math.min(peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
+    await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) }, { timeoutMs });
   }
 
   async #remove(name: string, connectionId: string): Promise<boolean> {
@@ -385,7 +390,12 @@ export class Channels {
    * Makes a request to the node that has the connection, and repeats it if the client moves to another node in the
    * meantime. Rejects with `not-found` if no node has the connection.
    */
-  async #atOwner(connectionId: string, request: string, args: unknown): Promise<unknown> {
+  async #atOwner(
+    connectionId: string,
+    request: string,
+    args: unknown,
+    options?: NodeRequestOptions,
+  ): Promise<unknown> {
     const { directory } = this.#context;
     let denied: number | undefined;
     for (;;) {
@@ -394,7 +404,7 @@ export class Channels {
       // registration. Without this condition, the loop might never end.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
-        const answer = await this.#requests.call(route.nodeId, request, args);
+        const answer = await this.#requests.call(route.nodeId, request, args, options);
         const latest = directory.lookup(connectionId);
         if (latest === undefined || latest.stamp === route.stamp) return answer;
       } catch (thrown) {
@@ -410,7 +420,7 @@ export class Channels {
     const connection = this.#context.directory.localConnection(connectionId);
     if (connection === undefined) throw noConnection(connectionId);
     this.#subscribe(connection, name, info, false);
-    await this.#confirmed();
+    await this.#confirmed(name);
   }
 
   #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {

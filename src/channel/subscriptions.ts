@@ -26,6 +26,8 @@ interface Audience {
   readonly subscriptions: Map<Outbox, Subscription>;
   /** How many listeners of this process belong to the audience. */
   listeners: number;
+  /** A peer that has applied this node's changes up to this number knows the claim on the audience. */
+  readonly change: number;
 }
 
 /**
@@ -58,6 +60,11 @@ export class Subscriptions {
 
   countOf(name: string): number {
     return this.#audiences.get(name)?.subscriptions.size ?? 0;
+  }
+
+  /** Returns `Audience.change`, or 0 if nobody on this node belongs to the audience. */
+  changeOf(name: string): number {
+    return this.#audiences.get(name)?.change ?? 0;
   }
 
   get(name: string, outbox: Outbox): Subscription | undefined {
@@ -117,12 +124,12 @@ export class Subscriptions {
   #audience(name: string): Audience {
     const audience = this.#audiences.get(name);
     if (audience !== undefined) return audience;
-    const created: Audience = { subscriptions: new Map(), listeners: 0 };
-    this.#audiences.set(name, created);
     const deadline = this.#empty.get(name);
     if (deadline === undefined) this.#claims.put(name, 1);
     else this.#lingering.cancel(deadline);
     this.#empty.delete(name);
+    const created: Audience = { subscriptions: new Map(), listeners: 0, change: this.#claims.log.number };
+    this.#audiences.set(name, created);
     return created;
   }
 

@@ -99,9 +99,15 @@ export class Replication {
     return undefined;
   }
 
+  /** Whether all connected peers have confirmed this node's changes up to `number`. */
+  isConfirmed(number: number): boolean {
+    for (const { confirmed } of this.#peers.values()) if (confirmed < number) return false;
+    return true;
+  }
+
   /**
-   * Resolves when all peers that are up have applied the changes that this node has made so far. Does not wait for
-   * peers that are suspect or go down.
+   * Resolves when all connected peers have applied the changes that this node has made so far. Stops waiting for
+   * a peer that goes down, or that is reported to `suspect()`.
    */
   confirmed(): Promise<void> {
     const { number } = this.#claims.log;
@@ -134,7 +140,7 @@ export class Replication {
     this.flush();
   }
 
-  /** Must be called when a peer becomes suspect (`suspected` is true), or is no longer suspect. */
+  /** While `suspected` is true, `confirmed()` does not wait for this peer. */
   suspect(session: Session, suspected: boolean): void {
     const peer = this.#peers.get(session);
     if (peer !== undefined) peer.isSuspect = suspected;

@@ -588,16 +588,47 @@ test("a node that has shut down leaves no timers", async () => {
 });
 
 describe("a node that does not answer", () => {
-  test("a subscription waits for a node that does not answer, but only until the other nodes suspect that the node is down", async () => {
+  test("a subscriber that was added while a node was suspect gets that node's next publication", async () => {
     await using it = await world();
+    const { sim, b, c } = it;
+    const bob = b.connect("bob");
+    sim.hub.partition([["a", "b"], ["c"]]);
+    const published = b.cluster.channel("news").add("bob").then(() =>
+      c.cluster.channel("news").publish("hi")
+    );
+    await sim.clock.advance(3_600);
+    expect(b.cluster.view().nodes.find(({ nodeId }) => nodeId === "c")?.status).toBe("suspect");
+    sim.hub.heal();
+    await sim.settle(published);
+    await sim.clock.advance(1_000);
+    expect(bob.received).toEqual(["hi"]);
+  });
+
+  test("add() succeeds as soon as a silent node is down, even if that takes longer than deliveryTimeoutMs", async () => {
+    await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
-    await sim.settle(a.cluster.channel("news").add("bob"));
     sim.hub.partition([["a", "b"], ["c"]]);
     const start = sim.clock.now();
-    await sim.settle(a.cluster.channel("other").add("bob"));
-    expect(sim.clock.now() - start).toBeLessThan(3_600);
+    await sim.settle(a.cluster.channel("news").add("bob"));
+    expect(b.events).toContain("down c timeout");
+    expect(sim.clock.now() - start).toBeLessThan(5_600);
   });
+
+  test.each([["news", 10], ["room:1", 3_600]])(
+    "a second subscriber of %s on the same node waits less than %d ms for a silent node",
+    async (name, limitMs) => {
+      await using it = await world(ROOMS);
+      const { sim, b } = it;
+      b.connect("bob");
+      await sim.settle(b.cluster.channel(name).add("bob"));
+      sim.hub.partition([["a", "b"], ["c"]]);
+      b.connect("eve", Infinity, { userId: "eve" });
+      const start = sim.clock.now();
+      await sim.settle(b.cluster.channel(name).add("eve"));
+      expect(sim.clock.now() - start).toBeLessThan(limitMs);
+    },
+  );
 
   test("publish() counts a node with subscribers as `unknown` if the node does not answer", async () => {
     await using it = await world();
