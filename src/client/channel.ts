@@ -52,6 +52,9 @@ export type Ask = (
   isOnce?: boolean,
 ) => Promise<string | Bytes>;
 
+const refuseName: Ask = () =>
+  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name has a lone surrogate"));
+
 /** One channel, as this client uses it. It subscribes again on each new connection. */
 export class Channel implements ClientChannel {
   readonly name: string;
@@ -68,7 +71,8 @@ export class Channel implements ClientChannel {
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
-    this.#ask = ask;
+    // The node checks names, but cannot see a lone surrogate: UTF-8 turns it into U+FFFD, which is valid.
+    this.#ask = /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
   }

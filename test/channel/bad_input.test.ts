@@ -28,6 +28,18 @@ describe("a client", () => {
     client.close();
   });
 
+  test("a name with a lone surrogate does not reach the channel that has U+FFFD in its place", async () => {
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
+    await using client = await connect(`${node.url}/ws`, { logger: silentLogger });
+    const [valid, broken] = [client.channel("😀\ufffd"), client.channel("😀\ud83d")];
+    await valid.subscribe();
+    expect(await codeOf(broken.subscribe())).toBe("invalid-option");
+    expect(await codeOf(broken.publish("hi"))).toBe("invalid-option");
+    expect(await codeOf(broken.members())).toBe("invalid-option");
+    await broken.unsubscribe();
+    expect((await valid.members()).length).toBe(1);
+  });
+
   test("a client is refused if authorize does not answer within 10 seconds", async () => {
     const clock = new SimClock();
     const cluster = new FakeCluster();
