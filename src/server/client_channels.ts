@@ -115,6 +115,8 @@ export class ClientChannels {
 
   /** Subscribes the client if it may do that. If this fails, the client is not subscribed, even if it was before. */
   async subscribe(channel: string, presence = false): Promise<void> {
+    // Checked first, because `#unsubscribe` must not get other values than text.
+    checkChannelName(channel);
     this.#subscribed.set(channel, presence);
     try {
       await this.#enter(channel, presence);

@@ -88,6 +88,18 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client cannot exceed its limit of channels by sending an array in place of a name", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { connectionChannelsMax: 1 });
+    const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});
+    for (const channel of ["one", ["one"], "two"]) {
+      await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
+    }
+    const remembered = ["one", "two"].filter((name) => channels.removedFrom(name));
+    expect(remembered).toEqual(["one"]);
+    await sim.stop();
+  });
+
   test("a client that floods the node with members() gets one list in each turn, and none after it has gone", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
