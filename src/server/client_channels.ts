@@ -6,6 +6,7 @@ import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
+import { RecentLeaves } from "./recent_leaves.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
 
@@ -27,6 +28,8 @@ export class ClientChannels {
   #publishChecks: Map<string, Promise<unknown>> | undefined;
   /** By channel: resolves when the next request for the members may start. Undefined until the client asks. */
   #listings: Map<string, Promise<void>> | undefined;
+  /** Undefined until the client leaves a channel, to save memory. */
+  #leaves: RecentLeaves | undefined;
   #hasEnded = false;
   /** How many times rights were taken back. */
   #revocations = 0;
@@ -84,6 +87,7 @@ export class ClientChannels {
   /** Must be called when the client's socket has closed. */
   ended(): void {
     this.#hasEnded = true;
+    this.#leaves?.clear();
   }
 
   /**
@@ -118,6 +122,8 @@ export class ClientChannels {
     // Checked first, because `#unsubscribe` must not get other values than text.
     checkChannelName(channel);
     this.#subscribed.set(channel, presence);
+    const pause = this.#leaves?.pauseFor(channel);
+    if (pause !== undefined) await pause;
     try {
       await this.#enter(channel, presence);
     } catch (thrown) {
@@ -136,7 +142,8 @@ export class ClientChannels {
 
   #unsubscribe(channel: string): void {
     this.#subscribed.delete(channel);
-    this.#serving.channels.unsubscribe(this.#connectionId, this.#sink, channel);
+    if (!this.#serving.channels.unsubscribe(this.#connectionId, this.#sink, channel)) return;
+    (this.#leaves ??= new RecentLeaves(this.#serving.clock)).add(channel);
   }
 
   /** See `ConnectionSink.removedFrom`. */

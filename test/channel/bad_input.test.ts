@@ -100,6 +100,25 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client that joins and leaves 10,000 times a second does not get a slower member closed", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    const { serving } = node.cluster;
+    const alice = node.connect("alice", 125); // reads 1 Mbit/s
+    await sim.settle(new ClientChannels(serving, undefined, "alice", alice, {}).subscribe("room", true));
+    const mallory = new ClientChannels(serving, undefined, "mallory", node.connect("mallory"), {});
+    for (let round = 0; round < 5_000; round++) {
+      void mallory.subscribe("room");
+      await sim.clock.advance(round % 5 === 0 ? 1 : 0);
+      await mallory.answer(request(TOPIC.unsubscribe, "room"));
+    }
+    expect(alice.closedWith?.code).toBeUndefined();
+    expect(alice.received.length).toBeLessThan(50);
+    await sim.settle(mallory.subscribe("room"));
+    expect((await node.cluster.channel("room").members()).length).toBe(2);
+    await sim.stop();
+  });
+
   test("a client that floods the node with members() gets one list in each turn, and none after it has gone", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });

@@ -1,0 +1,41 @@
+import type { Clock, Timer } from "../lib/clock.ts";
+
+/** A client that has left a channel this many times in one period must wait for the next period to subscribe. */
+const LEAVES_MAX = 10;
+const PERIOD_MS = 1_000;
+
+/**
+ * Slows down a client that joins and leaves a channel again and again. With presence, each join and leave is a
+ * message to all nodes and members, and members with a slow network would be closed with 4008.
+ */
+export class RecentLeaves {
+  readonly #clock: Pick<Clock, "timer">;
+  /** How often the client has left each channel in this period. */
+  readonly #counts = new Map<string, number>();
+  /** Runs until the period ends. */
+  #timer: Timer | undefined;
+  #pause: PromiseWithResolvers<void> | undefined;
+
+  constructor(clock: Pick<Clock, "timer">) {
+    this.#clock = clock;
+  }
+
+  add(channel: string): void {
+    this.#counts.set(channel, (this.#counts.get(channel) ?? 0) + 1);
+    this.#timer ??= this.#clock.timer(PERIOD_MS, () => this.clear());
+  }
+
+  /** Resolves when the client may subscribe to `channel` again. Returns undefined if it may do so now. */
+  pauseFor(channel: string): Promise<void> | undefined {
+    if ((this.#counts.get(channel) ?? 0) < LEAVES_MAX) return undefined;
+    return (this.#pause ??= Promise.withResolvers()).promise;
+  }
+
+  /** Ends the period. */
+  clear(): void {
+    this.#counts.clear();
+    this.#timer?.cancel();
+    this.#pause?.resolve();
+    this.#timer = this.#pause = undefined;
+  }
+}
