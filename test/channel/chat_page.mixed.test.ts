@@ -83,11 +83,13 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   test("a message reaches only the users in the same room, who also see who leaves", async () => {
     await choose(carl, "kitchen");
     await shows(ann, "carl has left");
+    expect(await ann.page.locator("#people button").allTextContents()).toEqual(["everybody", "bob"]);
     await write(carl, "is there any tea?");
     await shows(carl, "is there any tea?");
     await choose(carl, "lobby");
     await write(carl, "no tea");
     await shows(ann, "no tea");
+    await ann.page.getByRole("button", { name: "carl" }).waitFor();
     expect(await ann.page.getByText("is there any tea?").count()).toBe(0);
     expect([ann, bob, carl].flatMap(({ complaints }) => complaints)).toEqual([]);
   }, PATIENCE_MS);
