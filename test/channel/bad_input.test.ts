@@ -88,7 +88,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client cannot exceed its limit of channels by sending an array in place of a name", async () => {
+  test("an array in place of a name does not make the node remember more channels than a client may have", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { connectionChannelsMax: 1 });
     const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});
