@@ -28,6 +28,18 @@ describe("a client", () => {
     client.close();
   });
 
+  test("a name with a lone surrogate does not reach the channel that has U+FFFD in its place", async () => {
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
+    await using client = await connect(`${node.url}/ws`, { logger: silentLogger });
+    const [valid, broken] = [client.channel("😀\ufffd"), client.channel("😀\ud83d")];
+    await valid.subscribe();
+    expect(await codeOf(broken.subscribe())).toBe("invalid-option");
+    expect(await codeOf(broken.publish("hi"))).toBe("invalid-option");
+    expect(await codeOf(broken.members())).toBe("invalid-option");
+    await broken.unsubscribe();
+    expect((await valid.members()).length).toBe(1);
+  });
+
   test("a client is refused if authorize does not answer within 10 seconds", async () => {
     const clock = new SimClock();
     const cluster = new FakeCluster();
@@ -73,6 +85,37 @@ describe("a client", () => {
     expect(a.cluster.stats().links.bytesSent - before).toBeLessThan(50_000);
     await sim.clock.advance(2_000);
     expect(await sim.settle(b.cluster.clientChannels.list({ limit: 10 }))).toEqual([]);
+    await sim.stop();
+  });
+
+  test("an array in place of a name does not make the node remember more channels than a client may have", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { connectionChannelsMax: 1 });
+    const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});
+    for (const channel of ["one", ["one"], "two"]) {
+      await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
+    }
+    const remembered = ["one", "two"].filter((name) => channels.removedFrom(name));
+    expect(remembered).toEqual(["one"]);
+    await sim.stop();
+  });
+
+  test("a client that joins and leaves 10,000 times a second does not get a slower member closed", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    const { serving } = node.cluster;
+    const alice = node.connect("alice", 125); // reads 1 Mbit/s
+    await sim.settle(new ClientChannels(serving, undefined, "alice", alice, {}).subscribe("room", true));
+    const mallory = new ClientChannels(serving, undefined, "mallory", node.connect("mallory"), {});
+    for (let round = 0; round < 5_000; round++) {
+      void mallory.subscribe("room");
+      await sim.clock.advance(round % 5 === 0 ? 1 : 0);
+      await mallory.answer(request(TOPIC.unsubscribe, "room"));
+    }
+    expect(alice.closedWith?.code).toBeUndefined();
+    expect(alice.received.length).toBeLessThan(50);
+    await sim.settle(mallory.subscribe("room"));
+    expect((await node.cluster.channel("room").members()).length).toBe(2);
     await sim.stop();
   });
 
