@@ -201,6 +201,11 @@ export interface Member {
   readonly joinedAt: number;
 }
 
+/** Identifies who joins and leaves: the member's user, or its connection if it has no user. */
+export function personOf({ connectionId, userId }: Member): string {
+  return userId === null ? `connection ${connectionId}` : `user ${userId}`;
+}
+
 /** The data or the error that answers a request. */
 export type ReplyData = string | Bytes | FlotillaError;
 

@@ -1,3 +1,4 @@
+import { personOf } from "../client_protocol.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Member } from "./contract.ts";
 
@@ -95,8 +96,8 @@ export class Attendance {
 
   /** Returns whether the person is new to the channel. */
   #came(member: Member): boolean {
-    const { connectionId, userId } = member;
-    const key = userId === null ? `connection ${connectionId}` : `user ${userId}`;
+    const { connectionId } = member;
+    const key = personOf(member);
     const earlier = this.#places.get(connectionId)?.person;
     // The connection may belong to another user now, if its id was registered again.
     if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);

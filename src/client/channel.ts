@@ -2,6 +2,7 @@ import {
   encodePublish,
   type Member,
   type MessageInfo,
+  personOf,
   type Published,
   type ToClient,
   TOPIC,
@@ -107,7 +108,21 @@ export class Channel implements ClientChannel {
   }
 
   async members(): Promise<Member[]> {
-    return JSON.parse(await this.#ask(TOPIC.members, this.name) as string);
+    // Events that follow the reply may be emitted before this function continues, so it applies them to the list.
+    // The map has the latest event of each person: the member for `join`, and null for `leave`.
+    const changes = new Map<string, Member | null>();
+    const stops = [
+      this.#events.on("join", (member) => changes.set(personOf(member), member)),
+      this.#events.on("leave", (member) => changes.set(personOf(member), null)),
+    ];
+    try {
+      const listed: Member[] = JSON.parse(await this.#ask(TOPIC.members, this.name) as string);
+      const stayed = listed.filter((member) => changes.get(personOf(member)) !== null);
+      for (const member of stayed) changes.delete(personOf(member));
+      return [...stayed, ...changes.values()].filter((member) => member !== null);
+    } finally {
+      for (const stop of stops) stop();
+    }
   }
 
   on(event: keyof Events, listener: (...args: never[]) => void): Unsubscribe {

@@ -3,8 +3,10 @@ import { describe, expect, test } from "bun:test";
 import {
   encodeGoodbye,
   encodeMissed,
+  encodePresence,
   encodePublicationHead,
   encodeReply,
+  type Member,
   type RequestFrame,
   TOPIC,
 } from "../../src/client_protocol.ts";
@@ -185,5 +187,23 @@ test("a client whose subscription is not granted yet does not emit `subscribed` 
   socket.say("the earlier frame has arrived");
   await arrived;
   expect(count).toBe(0);
+  client.close();
+});
+
+test("the result of members() agrees with the events that arrive in the same turn as the reply", async () => {
+  const { client, socket } = await connected();
+  const member = (connectionId: string, userId: string | null): Member => (
+    { connectionId, userId, info: null, nodeId: "n1", joinedAt: 0 }
+  );
+  const ann = [member("a1", "ann"), member("a2", "ann")] as const;
+  const bob = [member("b1", "bob"), member("b2", "bob")] as const;
+  const [guest, newcomer] = [member("bob", null), member("n", null)];
+  const members = client.channel("room").members();
+  socket.say(encodePresence("room", "leave", ann[0]));
+  socket.say(encodePresence("room", "join", ann[0]));
+  socket.say(encodeReply(1, JSON.stringify([...ann, ...bob, guest])));
+  socket.say(encodePresence("room", "leave", bob[0]));
+  socket.say(encodePresence("room", "join", newcomer));
+  expect(await members).toEqual([...ann, guest, newcomer]);
   client.close();
 });
