@@ -53,6 +53,17 @@ describe("channels", () => {
     expect(bob.received).toEqual([new Uint8Array([1]), new Uint8Array([2])]);
   });
 
+  test("a subscriber gets what a distant node publishes right after add() has resolved", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    sim.hub.setFaults({ latencyMs: 20 });
+    const bob = b.connect("bob");
+    await sim.settle(
+      b.cluster.channel("news").add("bob").then(() => a.cluster.channel("news").publish("hi")),
+    );
+    expect(bob.received).toEqual(["hi"]);
+  });
+
   test("a subscriber on a node that has just started gets what is published after add() has resolved", async () => {
     await using it = await world();
     const { sim, a } = it;

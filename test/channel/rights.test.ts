@@ -113,6 +113,14 @@ test.each<[string, unknown]>([
   expect(it.errors).toEqual(["refused a client: authorize must return true, false or { info }"]);
 });
 
+test("a client cannot subscribe if the server has neither authorize nor the option `dev`", async () => {
+  await using it = await world(() => true);
+  const serving = { ...it.node.cluster.serving, dev: false };
+  const channels = new ClientChannels(serving, undefined, "alice", it.sink, {});
+  expect(await codeOf(it.sim.settle(channels.subscribe("news")))).toBe("unauthorized");
+  expect(await it.members("news")).toEqual([]);
+});
+
 describe("new credentials", () => {
   test.each<[string, () => Promise<boolean>]>([
     ["throws", () => Promise.reject(new Error("the database is down"))],

@@ -238,12 +238,15 @@ describe("a client that has reconnected", () => {
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1, onConnect });
     client.send("first");
     await new Promise((resolve) => {
-      client.on("disconnect", () => void client.send("waited"));
+      client.on("disconnect", () => {
+        client.send("waited");
+        client.send("waited too");
+      });
       client.on("reconnect", resolve);
       node.sockets[0]?.lose(1011);
     });
     const introduction = ["hello", "request join", "welcome", "request no answer"];
-    expect(node.heard).toEqual([...introduction, "first", ...introduction, "waited"]);
+    expect(node.heard).toEqual([...introduction, "first", ...introduction, "waited", "waited too"]);
     client.close();
   });
 
@@ -258,6 +261,7 @@ describe("a client that has reconnected", () => {
     expect(second).toEqual({ ...first, ageMs: second?.ageMs } as RequestFrame);
     expect([first?.ageMs, (second?.ageMs ?? 0) > 0]).toEqual([0, true]);
     node.nodeId = "n2";
+    node.isSilent = false;
     client.reconnect();
     expect([await lost, node.heard]).toEqual(["node-lost", ["request pay", "request pay"]]);
     client.close();

@@ -318,6 +318,21 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
+  test("shutdown waits for a message that the application is still handling", async () => {
+    const { sim, nodes: [a] } = await three(76);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    a.cluster.serving.handling(promise);
+    let hasLeft = false;
+    const leaving = a.cluster.shutdown().then(() => hasLeft = true);
+    await sim.clock.advance(5_000);
+    expect(hasLeft).toBe(false);
+    resolve();
+    await sim.clock.advance(1_000);
+    expect(hasLeft).toBe(true);
+    await leaving;
+    await sim.stop();
+  });
+
   test("a client that always has open requests is moved 2 s before the deadline, and still gets its replies", async () => {
     const { sim, nodes: [a] } = await three(74);
     const sink = Object.assign(new FakeSink(a.clock), { envelope: encodeMessage });

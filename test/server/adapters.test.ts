@@ -218,10 +218,10 @@ describe("upgrades", () => {
     const client = await RawClient.connect(fixture.listener.port, "/echo", {
       "sec-websocket-protocol": "stranger",
     });
+    await until("the server has answered", () => client.head !== "");
+    expect(client.status).toBe(403);
     await until("the refusal is complete", () => client.ended);
-    expect([client.status, JSON.parse(client.body)]).toEqual([403, {
-      error: { code: "unauthorized", message: "not you" },
-    }]);
+    expect(JSON.parse(client.body)).toEqual({ error: { code: "unauthorized", message: "not you" } });
     expect(fixture.remote).toBe(undefined);
   });
 

@@ -76,11 +76,15 @@ describe("connectionIds", () => {
     cluster.dev = false;
     const listener = await served();
     const client = await connect(listener, "/ws?id=alice");
+    await until(
+      "the server has decided",
+      () => cluster.connections.size > 0 || client.closeFrame() !== undefined,
+    );
+    expect(cluster.connections.size).toBe(0);
     expect(await turnedAway(client)).toEqual({
       code: 4001,
       reason: "?id= needs authentication on this server",
     });
-    expect(cluster.connections.size).toBe(0);
     expect(cluster.rejected.unauthorized).toBe(1);
   });
 

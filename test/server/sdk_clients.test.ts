@@ -124,6 +124,7 @@ describe("an SDK client", () => {
     expect([tokens, closes]).toEqual([["first", "refused", "second", "renewed"], []]);
     token = "refused";
     await clock.advance(100_000);
+    expect(cluster.rejected.unauthorized).toBe(1);
     await until("the client has connected again", () => closes.length === 1 && client.connected);
     expect(closes).toEqual([{ code: 4001, reason: "expired" }]);
     expect(tokens.at(-1)).toBe("third");
