@@ -1,0 +1,672 @@
+/** The lines that `guards.mixed.test.ts` removes from the library, each with the test that must then fail. */
+
+export interface Guard {
+  /** What goes wrong without the guard. */
+  readonly harm: string;
+  readonly file: string;
+  /** The code of the guard. It must occur exactly once in the file, on one line. */
+  readonly guard: string;
+  /** The code that replaces `guard` and does not protect. */
+  readonly instead: string;
+  readonly testFile: string;
+  /** The title of the test that must fail. It should fail quickly, and not by a timeout. */
+  readonly testName: string;
+}
+
+/** Checks that protect nodes against attackers and overload. */
+const PROTECTIONS: readonly Guard[] = [
+  {
+    harm: "a duplicated packet is delivered twice",
+    file: "src/link/ranges.ts",
+    guard: "if (number < this.#floor) return true;",
+    instead: "if (number >= 0) return false;",
+    testFile: "test/link/session.test.ts",
+    testName: "a session delivers datagrams once although the network duplicates all packets",
+  },
+  {
+    harm: "a handshake is accepted without a valid proof",
+    file: "src/link/cluster_keys.ts",
+    guard: 'return crypto.subtle.verify("HMAC", this.#proofKey, proof, proofInput(role, transcript));',
+    instead: "return Promise.resolve(true);",
+    testFile: "test/link/handshake.test.ts",
+    testName: "a node ignores packets that were replayed, reflected or changed",
+  },
+  {
+    harm: "a second node takes over the nodeId of a running node",
+    file: "src/link/responder.ts",
+    guard: "if (await session.answers()) return true;",
+    instead: "if (await session.answers()) return false;",
+    testFile: "test/link/handshake.test.ts",
+    testName:
+      "while a peer is alive, a node keeps its session with that peer and refuses other peers with the same nodeId",
+  },
+  {
+    harm: "a man in the middle who relays handshakes becomes the path between two nodes",
+    file: "src/link/initiator.ts",
+    guard: "if (!isDirect(path, reply.pathEnd)) {",
+    instead: "if (path === null) {",
+    testFile: "test/link/paths.test.ts",
+    testName:
+      "an outsider who relays the packets of two nodes does not become the path between them, if the outsider has opened both paths",
+  },
+  {
+    harm: "an attacker who knows a session's tag can inject packets into an unencrypted session",
+    file: "src/link/links.ts",
+    guard: "space.peerId !== from || space.path !== path",
+    instead: "space.peerId !== from",
+    testFile: "test/link/paths.test.ts",
+    testName:
+      "an outsider cannot send frames in an unencrypted session, even if the outsider knows the tag of the session",
+  },
+  {
+    harm: "unauthenticated senders make a node decrypt an unlimited number of packets",
+    file: "src/link/gate.ts",
+    guard: "if (limit.allows(this.#node.clock.now())) return true;",
+    instead: "if (limit.allows(this.#node.clock.now()) || limit !== undefined) return true;",
+    testFile: "test/link/outsider.test.ts",
+    testName: "an outsider can make a node decrypt packets and answer hellos only up to a limit",
+  },
+  {
+    harm: "an attacker's flood on one path keeps other nodes from connecting",
+    file: "src/link/gate.ts",
+    guard: ": this.#limitsOf(path).decryptions;",
+    instead: ": this.#otherDecryptions;",
+    testFile: "test/link/paths.test.ts",
+    testName:
+      "an outsider cannot prevent two nodes from reconnecting by flooding one of them with handshake packets",
+  },
+  {
+    harm: "an attacker who claims many nodeIds fills the log",
+    file: "src/lib/brief_logger.ts",
+    guard: "if (lines.logged >= LINES_MAX) return void lines.leftOut++;",
+    instead: "",
+    testFile: "test/link/outsider.test.ts",
+    testName: "an outsider cannot fill the log by claiming many nodeIds",
+  },
+  {
+    harm: "a peer fills the receiver's memory with fragments that follow a gap",
+    file: "src/link/lane_receiver.ts",
+    guard: "if (this.#earlyBytes > this.windowBytes + FRAGMENT_BYTES_MAX) {",
+    instead: "if (this.#earlyBytes === Infinity) {",
+    testFile: "test/link/recovery.test.ts",
+    testName:
+      "a lane refuses a frame that is too long, and more fragments after a gap than its window allows",
+  },
+  {
+    harm: "unauthenticated sockets accumulate without limit",
+    file: "transports/ws_path_table.ts",
+    guard: "const UNPROVEN_PATHS_MAX = 128;",
+    instead: "const UNPROVEN_PATHS_MAX = 1_000_000;",
+    testFile: "test/transports/ws.test.ts",
+    testName:
+      "a WsTransport keeps at most 128 sockets of unverified peers, which do not prevent a genuine node from joining",
+  },
+  {
+    harm: "an outsider learns the names and addresses of all nodes",
+    file: "transports/ws.ts",
+    guard: "path.send(this.#helloWith([]));",
+    instead: "this.#tell(path);",
+    testFile: "test/transports/ws.test.ts",
+    testName: "a WsTransport reveals nothing about other nodes to an outsider who opens a socket",
+  },
+  {
+    harm: "replayed broker messages make nodes decrypt and answer without limit",
+    file: "transports/brokers/rate_limit.ts",
+    guard: "if (times >= this.#timesMax || isFull) return false;",
+    instead: "if (times === Infinity && isFull) return false;",
+    testFile: "test/transports/brokers/transport.test.ts",
+    testName:
+      "a broker transport answers a repeated request for its introduction only a few times a second, even if an outsider replays the request",
+  },
+  {
+    harm: "a client's unhandled messages accumulate without limit",
+    file: "src/server/sockets/server_socket.ts",
+    guard: "this.#unhandledBytes > UNHANDLED_BYTES_MAX;",
+    instead: "this.#unhandledBytes === Infinity;",
+    testFile: "test/server/limits.test.ts",
+    testName: "a client has to wait if it sends messages faster than onMessage handles them",
+  },
+  {
+    harm: "one client takes all of the processor's time with small messages",
+    file: "src/server/sockets/pace.ts",
+    guard: "return left < 0 ? -left / perMs : 0;",
+    instead: "return left === perMs ? 1 : 0;",
+    testFile: "test/server/limits.test.ts",
+    testName:
+      "a client has to wait if it sends faster than limits.messagesPerSecond, and other clients do not",
+  },
+  {
+    harm: "many busy clients delay other nodes and health checks",
+    file: "src/server/sockets/pace.ts",
+    guard: "const isLate = this.clock.now() > due + LATE_MS;",
+    instead: "const isLate = this.clock.now() === Infinity + due;",
+    testFile: "test/server/limits.test.ts",
+    testName:
+      "clients may send fewer messages per second while the event loop is overloaded, and soon afterwards as many as before",
+  },
+  {
+    harm: "strangers take all file descriptors of a node",
+    file: "src/server/sockets/connection_limiter.ts",
+    guard: "if (this.#connections >= this.#connectionsMax) {",
+    instead: "if (this.#connections === Infinity) {",
+    testFile: "test/server/limits.test.ts",
+    testName:
+      "clients get the status 503 once limits.connections is reached, and authenticate is not called for them",
+  },
+  {
+    harm: "one address uses up the connections of all others",
+    file: "src/server/sockets/connection_limiter.ts",
+    guard: "if (open >= limits.connectionsPerAddress) {",
+    instead: "if (open === Infinity) {",
+    testFile: "test/server/limits.test.ts",
+    testName:
+      "clients get the status 429 once their address has reached limits.connectionsPerAddress, and clients of other addresses can still connect",
+  },
+  {
+    harm: "unfinished messages fill the memory",
+    file: "src/server/sockets/unfinished.ts",
+    guard: "while (this.#total > this.#bytesMax) {",
+    instead: "while (this.#total === Infinity) {",
+    testFile: "test/server/limits.test.ts",
+    testName: "the oldest unfinished message is dropped when all unfinished messages together are too long",
+  },
+  {
+    harm: "a client invents the address from which a trusted proxy forwards its requests",
+    file: "src/server/client_address.ts",
+    guard: "while (isIn(this.#trusted, client.address)) {",
+    instead: "for (;;) {",
+    testFile: "test/server/limits.test.ts",
+    testName: "authenticate gets the last address of X-Forwarded-For",
+  },
+  {
+    harm: "a few clients that read slowly take the memory for the streams of all others",
+    file: "src/connection/client_memory.ts",
+    guard: "slowest[0].makeRoom();",
+    instead: "",
+    testFile: "test/stream/limits.test.ts",
+    testName:
+      "a stream to a slow client ends with the outcome `backpressure` when streams to other clients need its memory",
+  },
+  {
+    harm: "data for many slow clients fill the memory of a node",
+    file: "src/connection/outbox.ts",
+    guard: 'if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");',
+    instead: "",
+    testFile: "test/connection/slow_consumer.test.ts",
+    testName:
+      "when the memory for all clients is full and no client is slow, new messages end with the outcome `backpressure`",
+  },
+  {
+    harm: "strangers use the HTTP API of a node without a token",
+    file: "src/server/api/access.ts",
+    guard: "return serving.dev ? notFromPages(serving) : closed(serving);",
+    instead: "return notFromPages(serving);",
+    testFile: "test/server/api.test.ts",
+    testName: "the API without a token refuses all requests and names the option `apiToken`",
+  },
+  {
+    harm: "a caller who may only send messages shuts a node down",
+    file: "src/server/api/access.ts",
+    guard: "if (right !== undefined && covers(right, c.req)) return undefined;",
+    instead: "if (right !== undefined) return undefined;",
+    testFile: "test/server/api.test.ts",
+    testName: "each token of apiTokens allows either reading, sending or everything",
+  },
+  {
+    harm: "clients take over the connections of others with ?id=",
+    file: "src/server/admission.ts",
+    guard: "if (serving.dev) return admitted({ connectionId: wished, ownId: true });",
+    instead: "if (wished !== null) return admitted({ connectionId: wished, ownId: true });",
+    testFile: "test/server/clients.test.ts",
+    testName:
+      "a client that chooses its connectionId with ?id= is closed with 4001 if there is no authentication",
+  },
+  {
+    harm: "strangers join a cluster without a secret as nodes",
+    file: "src/server/nodes.ts",
+    guard: "const isOpen = secured || dev;",
+    instead: "const isOpen = secured || dev !== undefined;",
+    testFile: "test/server/clients.test.ts",
+    testName:
+      "the server refuses other nodes and logs how to set a secret if there is neither a secret nor the option `dev`",
+  },
+  {
+    harm: "strangers get a socket on the path of the nodes",
+    file: "src/server/nodes.ts",
+    guard: 'return acceptor.admits(protocol) ? undefined : "this node has another secret";',
+    instead: "return undefined;",
+    testFile: "test/server/clients.test.ts",
+    testName: "the server refuses strangers, and explains the reason only to the first of them",
+  },
+  {
+    harm: "strangers who connect all the time keep the server so busy that no node can join",
+    file: "src/server/sockets/bun.ts",
+    guard: "const refusal = refusalOf(settings, request, path);",
+    instead: "const refusal = refusalOf(settings, request, undefined);",
+    testFile: "test/server/adapters.test.ts",
+    testName:
+      "the option `refuse` answers a handshake with 403 and a JSON error, without calling the handler",
+  },
+  {
+    harm: "strangers reach a path that the proxy denies, because they spell it differently",
+    file: "src/server/sockets/exchange.ts",
+    guard: "if (path === undefined || !isPlainPath(path)) {",
+    instead: 'if (path === "") {',
+    testFile: "test/server/adapters.test.ts",
+    testName:
+      "requests and handshakes that spell a path in an unusual way are refused, because a proxy may not recognize the path",
+  },
+  {
+    harm: "a full disk ends Raft until the node is restarted",
+    file: "src/raft/membership/membership.ts",
+    guard: "this.#context.host.storageFailed(reason);",
+    instead: "",
+    testFile: "test/raft/node/reforming.test.ts",
+    testName:
+      "a node whose disk is full takes no part in Raft until there is room again, and the others continue",
+  },
+  {
+    harm: "clients stay connected with expired credentials",
+    file: "src/server/expiry.ts",
+    guard: "if (this.#serving.clock.wallTime() >= this.#expiresAt) {",
+    instead: "if (this.#serving.clock.wallTime() >= this.#expiresAt) { return;",
+    testFile: "test/server/sdk_clients.test.ts",
+    testName:
+      "an SDK client renews its credentials before they expire, and reconnects if it could not renew them",
+  },
+  {
+    harm: "ids with control characters or lone surrogates are accepted",
+    file: "src/lib/ids.ts",
+    guard: "if (!value.isWellFormed() || CONTROL_CHARACTERS.test(value)) return false;",
+    instead: "if (!value.isWellFormed() && CONTROL_CHARACTERS.test(value)) return false;",
+    testFile: "test/cluster/registering.test.ts",
+    testName:
+      "registerConnection() throws an error for an invalid id or invalid details, and changes nothing",
+  },
+  {
+    harm: "clients publish in channels without permission",
+    file: "src/server/client_channels.ts",
+    guard: "await this.#checkPublishing(message.channel);",
+    instead: "",
+    testFile: "test/channel/clients.test.ts",
+    testName:
+      "authorize gets the client's identity, decides what the client may do in a channel, and is not asked again about a right that it has granted",
+  },
+  {
+    harm: "a client that was removed from a channel goes on publishing there",
+    file: "src/server/client_channels.ts",
+    guard: "this.#rights.delete(keyOf(action, channel));",
+    instead: "",
+    testFile: "test/channel/clients.test.ts",
+    testName:
+      "a client gets the event `removed` when a server removes it from a channel, and loses the rights that authorize has granted",
+  },
+  {
+    harm: "one client fills the tables of all nodes with subscriptions",
+    file: "src/channel/audiences.ts",
+    guard: "if (earlier === undefined && channels >= connectionChannelsMax) {",
+    instead: "if (channels === -1) {",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a connection can be subscribed to at most connectionChannelsMax channels",
+  },
+];
+
+/** Lines that keep the guarantees of README.md. */
+const GUARANTEES: readonly Guard[] = [
+  // --- Messages ---
+  {
+    harm: "messages arrive out of order if the network reorders packets",
+    file: "src/link/lane_receiver.ts",
+    guard: "this.#keepEarly(fragment);",
+    instead: "this.#take(fragment);",
+    testFile: "test/link/recovery.test.ts",
+    testName:
+      "a lane delivers each frame once and in order, within its window, despite loss, repetition, reordering and new paths",
+  },
+  {
+    harm: "a message that a node sends again arrives twice",
+    file: "src/link/lane_receiver.ts",
+    guard: "if (fragment.sequence < this.#next || this.#early.has(fragment.sequence)) return;",
+    instead: "",
+    testFile: "test/link/recovery.test.ts",
+    testName:
+      "a lane delivers each frame once and in order, within its window, despite loss, repetition, reordering and new paths",
+  },
+  {
+    harm: "a message to a client that has moved overtakes earlier messages",
+    file: "src/router/flows.ts",
+    guard: "if (flow.inFlight > 0) {",
+    instead: "if (false) {",
+    testFile: "test/router/moving.test.ts",
+    testName:
+      "messages to a moving client arrive in order if the client moves to the calling node while the messages are in flight to the old node",
+  },
+  {
+    harm: "a message that may have arrived is sent again to the client's new node",
+    file: "src/router/peer_calls.ts",
+    guard: 'for (const call of sent) this.#answered(call, "node-lost");',
+    instead: 'for (const call of sent) this.#answered(call, "unsent");',
+    testFile: "test/router/moving.test.ts",
+    testName:
+      "when a node is lost, messages that still waited at the calling node go to the client's new node in order",
+  },
+  {
+    harm: "onMessage gets a client's next message before it has handled the previous one",
+    file: "src/server/clients.ts",
+    guard: "this.#options.concurrency ?? 1",
+    instead: "this.#options.concurrency ?? Infinity",
+    testFile: "test/server/clients.test.ts",
+    testName: "the messages of a client are handled in order, one after the other",
+  },
+  {
+    harm: "messages that the SDK has queued arrive out of order",
+    file: "src/client/send_queue.ts",
+    guard: "this.#waiting.push({ send, bytes });",
+    instead: "this.#waiting.unshift({ send, bytes });",
+    testFile: "test/client/client.test.ts",
+    testName:
+      "a client sends the messages and requests of its callback `onConnect` first, and then the queued messages",
+  },
+
+  // --- Outcomes ---
+  {
+    harm: "a message counts as `delivered` while it is still in the socket's buffer",
+    file: "src/connection/outbox.ts",
+    guard: 'if (this.#handed.size === 0 && bufferedBytes === 0) return this.#settle(entry, "delivered");',
+    instead: 'return this.#settle(entry, "delivered");',
+    testFile: "test/connection/outbox.test.ts",
+    testName: "an outbox reports `delivered` when the last byte of a message has left the socket's buffer",
+  },
+  {
+    harm: "the outcome says that a message has not arrived, although it may still arrive",
+    file: "src/router/flows.ts",
+    guard: 'sent ? "timeout" : call.unsent',
+    instead: '"backpressure"',
+    testFile: "test/router/routing.test.ts",
+    testName:
+      "when the deadline of a call has passed, messages to clients that read nothing end with the outcome `timeout`",
+  },
+
+  // --- Requests ---
+  {
+    harm: "a node does not recognize a repeated request",
+    file: "src/server/replies.ts",
+    guard: "if (known !== undefined) return known.frame;",
+    instead: "",
+    testFile: "test/server/sdk_clients.test.ts",
+    testName:
+      "an SDK client that reconnects during a request still gets the reply, and the request is handled only once",
+  },
+  {
+    harm: "a node handles a request again after it has forgotten the reply",
+    file: "src/server/replies.ts",
+    guard: "if (ageMs > 0 && now - ageMs - TRAVEL_MS <= this.#completeSince) {",
+    instead: "if (false) {",
+    testFile: "test/server/sdk_clients.test.ts",
+    testName:
+      "a node rejects an old request with `node-lost` if it may have handled the request before and forgotten the reply",
+  },
+  {
+    harm: "the SDK repeats a request at a second node",
+    file: "src/client/requests.ts",
+    guard: "if (earlier.nodeId === connection.nodeId) send(connection);",
+    instead: "if (true) send(connection);",
+    testFile: "test/client/client.test.ts",
+    testName:
+      "a client that reconnects to the same node repeats an unanswered request. If it reaches another node, the request rejects with `node-lost`",
+  },
+
+  // --- Streams ---
+  {
+    harm: "a stream fills the memory, because its source is read faster than the client reads",
+    file: "src/stream/leg.ts",
+    guard: "return inFlight === 0 || inFlight + weightOf(bytes, 1) <= this.#windowBytes;",
+    instead: "return true;",
+    testFile: "test/stream/flow.test.ts",
+    testName:
+      "a stream stops reading its source when the client reads nothing, and ends with the outcome `timeout` (delivery: chunks)",
+  },
+  {
+    harm: "a node passes on a damaged stream as complete",
+    file: "src/stream/receiver.ts",
+    guard: "this.#checksum.value !== checksum",
+    instead: "false",
+    testFile: "test/stream/peer.test.ts",
+    testName: "a wrong checksum or invalid UTF-8 text ends only the stream in which it arrived",
+  },
+  {
+    harm: "the SDK accepts a damaged stream",
+    file: "src/client/incoming.ts",
+    guard: "this.#checksum.value !== checksum",
+    instead: "false",
+    testFile: "test/client/streams.test.ts",
+    testName:
+      "a stream fails for its reader when its checksum is wrong, and the client cancels it with that reason",
+  },
+  {
+    harm: "the words of a language model wait until a chunk is full",
+    file: "src/stream/cutter.ts",
+    guard: "if (cutter.pendingBytes > 0 && timer === undefined) flushIn(FILL_MS, controller);",
+    instead: "",
+    testFile: "test/stream/pauses.test.ts",
+    testName: "openStream() sends written data at once, without waiting for more data",
+  },
+
+  // --- Channels and presence ---
+  {
+    harm: "a new subscriber misses what is published right after it has subscribed",
+    file: "src/channel/channels.ts",
+    guard: "await this.#audiences.confirmed();",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a subscriber gets what a distant node publishes right after add() has resolved",
+  },
+  {
+    harm: "a subscriber on a node that has just started misses publications",
+    file: "src/channel/channels.ts",
+    guard: "if (this.#joining !== undefined) await this.#joining;",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a subscriber on a node that has just started gets what is published after add() has resolved",
+  },
+  {
+    harm: "`unknown` is 0 although a node has not answered",
+    file: "src/router/publisher.ts",
+    guard: "{ connections: 0, unknown: 1 }",
+    instead: "{ connections: 0, unknown: 0 }",
+    testFile: "test/channel/channels.test.ts",
+    testName: "publish() counts a node with subscribers as `unknown` if the node does not answer",
+  },
+  {
+    harm: "`unknown` is 0 although a node had no memory for some subscribers",
+    file: "src/router/publisher.ts",
+    guard: 'if (outcome === "backpressure") unknown = 1;',
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "publish() counts a node as `unknown` if the node finds no memory for some subscribers by the deadline",
+  },
+  {
+    harm: "an SDK client that has moved gets a publication twice",
+    file: "src/client/client.ts",
+    guard: "if (!this.#seen.add(frame)) return;",
+    instead: "",
+    testFile: "test/client/channels.test.ts",
+    testName: "a client drops a publication unless its number is the highest so far from the publishing node",
+  },
+  {
+    harm: "SDK clients do not learn that they missed publications during a partition",
+    file: "src/channel/channels.ts",
+    guard: "this.#audiences.onReunion = () => this.#reportMissed();",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "SDK clients learn that they may have missed publications when two nodes can reach each other again",
+  },
+  {
+    harm: "a user with two pages joins twice",
+    file: "src/channel/attendance.ts",
+    guard: "if (this.#came(member) && isNews)",
+    instead: "if (this.#came(member) || isNews)",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a channel reports one `join` and one `leave` for a user with two connections",
+  },
+  {
+    harm: "a user leaves although another page of the user is still open",
+    file: "src/channel/attendance.ts",
+    guard: "if (--person.connections > 0) return;",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a channel reports one `join` and one `leave` for a user with two connections",
+  },
+  {
+    harm: "a user who reconnects at once leaves and joins again",
+    file: "src/channel/attendance.ts",
+    guard: "if (isFinal || delayMs <= 0) leave();",
+    instead: "if (true) leave();",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "a member that reconnects to another node within 5 s is reported neither as leaving nor as joining",
+  },
+  {
+    harm: "any truthy result of authorize allows an action",
+    file: "src/server/client_channels.ts",
+    guard: "if (answer === true) return {};",
+    instead: "if (answer) return {};",
+    testFile: "test/channel/rights.test.ts",
+    testName: "a client is refused, and the node logs an error, if authorize returns an empty array",
+  },
+  {
+    harm: "an action is allowed if authorize throws",
+    file: "src/server/client_channels.ts",
+    guard: 'throw refuse("handler-failed", "the server could not decide whether you may do this");',
+    instead: "return {};",
+    testFile: "test/channel/clients.test.ts",
+    testName: "a client gets an error when authorize throws, and can try again",
+  },
+  {
+    harm: "clients may use all channels of a server without authorize",
+    file: "src/server/client_channels.ts",
+    guard: "if (this.#serving.dev) return {};",
+    instead: "return {};",
+    testFile: "test/channel/rights.test.ts",
+    testName: "a client cannot subscribe if the server has neither authorize nor the option `dev`",
+  },
+
+  // --- Shutdown ---
+  {
+    harm: "a leaving node does not send its clients to other nodes",
+    file: "src/cluster/drain.ts",
+    guard: "redirects.send(connection, url, this.#deadline);",
+    instead: "redirects.send(connection, undefined, this.#deadline);",
+    testFile: "test/cluster/drain.test.ts",
+    testName:
+      "an SDK client of a leaving node gets a redirect URL of any length, and closes its socket itself",
+  },
+  {
+    harm: "shutdown breaks off open streams",
+    file: "src/cluster/drain.ts",
+    guard: "if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;",
+    instead: "if (!outbox.open) continue;",
+    testFile: "test/cluster/drain.test.ts",
+    testName: "streams to clients of a leaving node finish before the clients are moved",
+  },
+  {
+    harm: "shutdown does not wait for open requests",
+    file: "src/cluster/drain.ts",
+    guard: "if (outbox.openRequests > 0 && !isLastCall) continue;",
+    instead: "",
+    testFile: "test/cluster/drain.test.ts",
+    testName:
+      "a client that always has open requests is moved 2 s before the deadline, and still gets its replies",
+  },
+  {
+    harm: "shutdown ends before onMessage has handled all messages",
+    file: "src/cluster/drain.ts",
+    guard: "this.#hasStreams() || unhandled.messages > 0",
+    instead: "this.#hasStreams()",
+    testFile: "test/cluster/drain.test.ts",
+    testName: "shutdown waits for a message that the application is still handling",
+  },
+
+  // --- Shared state ---
+  {
+    harm: "a write succeeds before a majority has stored it",
+    file: "src/raft/core/quorum.ts",
+    guard: "return indexes[voters.size >> 1] ?? 0;",
+    instead: "return indexes[0] ?? 0;",
+    testFile: "test/raft/paper_5_3_replication.test.ts",
+    testName: "a leader commits an entry that a majority has stored, and informs its followers",
+  },
+  {
+    harm: "a minority elects a leader",
+    file: "src/raft/core/quorum.ts",
+    guard: "const needed = (voters.size >> 1) + 1;",
+    instead: "const needed = voters.size >> 1;",
+    testFile: "test/raft/paper_5_2_elections.test.ts",
+    testName: "a candidate with 1 of 3 votes stays a candidate",
+  },
+  {
+    harm: "a leader answers reads without checking that it is still the leader",
+    file: "src/raft/core/read_index.ts",
+    guard: "if (hasLease(raft)) return answerRead",
+    instead: "return answerRead",
+    testFile: "test/raft/scripts.test.ts",
+    testName: "the core gives the results that the script test/raft/scripts/reads_wait.txt expects",
+  },
+  {
+    harm: "a repeated write takes effect twice",
+    file: "src/raft/state/replicated_state.ts",
+    guard: "if (result !== undefined || sequence < session.floor) {",
+    instead: "if (false) {",
+    testFile: "test/raft/state/sessions.test.ts",
+    testName: "a repeated command returns the remembered result and changes nothing",
+  },
+  {
+    harm: "compareAndSet() overwrites a newer value",
+    file: "src/raft/state/execute.ts",
+    guard:
+      'if (expected !== undefined && expected !== revision) return only({ kind: "conflict", revision });',
+    instead: "",
+    testFile: "test/raft/state/map.test.ts",
+    testName:
+      "compare-and-set writes if the key has the expected revision, and otherwise returns the actual revision",
+  },
+  {
+    harm: "two nodes hold the same lease",
+    file: "src/raft/state/execute.ts",
+    guard: 'if (held !== undefined) return only({ kind: "held", holder: held.holder, token: held.token });',
+    instead: "",
+    testFile: "test/raft/state/leases.test.ts",
+    testName: "if another holder has the lease, an attempt to acquire it returns the name of that holder",
+  },
+  {
+    harm: "a restart loses writes although the node has a dataDir",
+    file: "src/raft/storage/sqlite_keeper.ts",
+    guard: "for (const entry of entries) this.#insertEntry.run(entry.index, encodeEntry(entry));",
+    instead: "",
+    testFile: "test/raft/storage/sqlite.test.ts",
+    testName:
+      "without `mustSync`, a storage file still gets a new vote at once, but gets a new commit index only with the next change",
+  },
+
+  // --- Socket.IO ---
+  {
+    harm: "the events of a Socket.IO server arrive out of order",
+    file: "src/socket_io/local_servers.ts",
+    guard: "this.#batch.push([sender, namespace, encoded]);",
+    instead: "this.#batch.unshift([sender, namespace, encoded]);",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "the clients of all servers get the events of one server in the order in which it emits them",
+  },
+  {
+    harm: "the clients of a Socket.IO server get its events twice",
+    file: "src/socket_io/local_servers.ts",
+    guard: "if (id === sender) continue;",
+    instead: "",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "an event reaches the clients of all servers once, and bytes in it stay bytes",
+  },
+];
+
+export const GUARDS: readonly Guard[] = [...PROTECTIONS, ...GUARANTEES];
