@@ -121,6 +121,8 @@ export class ClientChannels {
   async subscribe(channel: string, presence = false): Promise<void> {
     // Checked first, because `#unsubscribe` must not get other values than text.
     checkChannelName(channel);
+    // A client gets `join` and `leave` until it leaves the channel, so it needs the right for as long.
+    presence ||= this.#subscribed.get(channel) === true;
     this.#subscribed.set(channel, presence);
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;

@@ -221,6 +221,16 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
+  test("a client that may no longer see who joins is removed, also if it has subscribed again without presence", async () => {
+    let maySee = true;
+    await using it = await world(({ action }) => action !== "presence" || maySee);
+    await it.sim.settle(it.channels.subscribe("room:1", true));
+    await it.sim.settle(it.channels.subscribe("room:1", false));
+    maySee = false;
+    await it.sim.settle(it.channels.renewed({}));
+    expect(await it.members("room:1")).toEqual([]);
+  });
+
   test("publications keep their order if new credentials arrive while authorize decides", async () => {
     await using it = await world(async () => {
       await sleep(it.node.clock, 10);
