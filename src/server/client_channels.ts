@@ -33,6 +33,8 @@ export class ClientChannels {
   #hasEnded = false;
   /** How many times rights were taken back. */
   #revocations = 0;
+  /** How many times the client has sent new credentials. */
+  #renewals = 0;
   /** The channels that the identity lists. The client may subscribe there. */
   #given: Map<string, MemberOptions>;
   /**
@@ -166,6 +168,7 @@ export class ClientChannels {
   async renewed(identity: Identity): Promise<void> {
     const earlier = givenBy(this.#identity);
     this.#identity = identity;
+    this.#renewals++;
     this.#rights.clear();
     this.#revocations++;
     this.#given = givenBy(identity);
@@ -196,6 +199,7 @@ export class ClientChannels {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
       const revocations = this.#revocations;
+      const renewals = this.#renewals;
       const right = this.#rights.get(key) ?? this.#ask(action, channel);
       this.#rights.set(key, right);
       if (this.#rights.size > RIGHTS_MAX) this.#rights.delete(this.#rights.keys().next().value as string);
@@ -207,7 +211,7 @@ export class ClientChannels {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
         // If the client has new credentials by now, a refusal does not count. A failure always counts. Otherwise,
         // frequent renewals would keep a client subscribed for as long as `authorize` hangs.
-        if (this.#revocations === revocations || hasCode(thrown, "handler-failed")) throw thrown;
+        if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
     }
   }

@@ -231,6 +231,18 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
+  test("a refusal ends the subscription, however often the client is removed from another channel", async () => {
+    const answers = [true];
+    await using it = await world(() => answers.shift() ?? sleep(it.node.clock, 10).then(() => false));
+    await it.sim.settle(it.channels.subscribe("news"));
+    void it.channels.renewed({});
+    for (let removal = 0; removal < 10; removal++) {
+      it.channels.removedFrom("other");
+      await it.sim.clock.advance(4);
+    }
+    expect(await it.members("news")).toEqual([]);
+  });
+
   test("publications keep their order if new credentials arrive while authorize decides", async () => {
     await using it = await world(async () => {
       await sleep(it.node.clock, 10);
