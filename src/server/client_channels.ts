@@ -15,6 +15,14 @@ const RIGHTS_MAX = 4_096;
 
 type Action = ChannelAccess["action"];
 
+/** A client's wish to be in a channel. All its requests to subscribe share it, until it leaves or is removed. */
+interface Wish {
+  /** Whether the client wants to know who joins and leaves. */
+  presence: boolean;
+  /** How many times the client has asked to subscribe. */
+  requests: number;
+}
+
 /** What one client does in channels, and what it may do there. */
 export class ClientChannels {
   readonly #serving: Serving;
@@ -38,10 +46,10 @@ export class ClientChannels {
   /** The channels that the identity lists. The client may subscribe there. */
   #given: Map<string, MemberOptions>;
   /**
-   * The channels to which the client is subscribed, or will be as soon as `authorize` has answered, and whether it
-   * wants to know who joins and leaves. Does not have the channels to which the application has added the client.
+   * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Does not
+   * have the channels to which the application has added the client.
    */
-  readonly #subscribed = new Map<string, boolean>();
+  readonly #subscribed = new Map<string, Wish>();
 
   constructor(
     serving: Serving,
@@ -119,28 +127,39 @@ export class ClientChannels {
     return JSON.stringify(await this.#serving.channels.members(channel));
   }
 
-  /** Subscribes the client if it may do that. If this fails, the client is not subscribed, even if it was before. */
+  /**
+   * Subscribes the client if it may do that. If the latest call for a channel fails, the client is not subscribed,
+   * even if it was before.
+   */
   async subscribe(channel: string, presence = false): Promise<void> {
     // Checked first, because `#unsubscribe` must not get other values than text.
     checkChannelName(channel);
+    const wish = this.#wishFor(channel);
+    const request = ++wish.requests;
     // A client gets `join` and `leave` until it leaves the channel, so it needs the right for as long.
-    presence ||= this.#subscribed.get(channel) === true;
-    this.#subscribed.set(channel, presence);
+    wish.presence ||= presence;
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
     try {
-      await this.#enter(channel, presence);
+      await this.#enter(channel, wish);
     } catch (thrown) {
-      this.#unsubscribe(channel);
+      if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
       throw thrown;
     }
   }
 
-  async #enter(channel: string, presence: boolean): Promise<void> {
+  #wishFor(channel: string): Wish {
+    const wish = this.#subscribed.get(channel) ?? { presence: false, requests: 0 };
+    this.#subscribed.set(channel, wish);
+    return wish;
+  }
+
+  async #enter(channel: string, wish: Wish): Promise<void> {
+    const { presence } = wish;
     const { info } = await this.#check("subscribe", channel);
     if (presence) await this.#check("presence", channel);
-    // The client may have unsubscribed while `authorize` was deciding.
-    if (!this.#subscribed.has(channel)) return;
+    // The client may have unsubscribed, or been removed, while `authorize` was deciding.
+    if (this.#subscribed.get(channel) !== wish) return;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
   }
 
@@ -173,11 +192,11 @@ export class ClientChannels {
     this.#revocations++;
     this.#given = givenBy(identity);
     for (const channel of this.#given.keys()) {
-      if (!earlier.has(channel) && !this.#subscribed.has(channel)) this.#subscribed.set(channel, false);
+      if (!earlier.has(channel)) this.#wishFor(channel);
     }
-    for (const [channel, presence] of [...this.#subscribed]) {
+    for (const [channel, wish] of [...this.#subscribed]) {
       try {
-        await this.#enter(channel, presence);
+        await this.#enter(channel, wish);
       } catch (thrown) {
         if (hasCode(thrown, "handler-failed")) return this.#sink.close(CLOSE.internal, "authorize failed");
         if (hasCode(thrown, "unauthorized")) {

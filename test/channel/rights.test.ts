@@ -71,6 +71,33 @@ describe("a client", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
+  test("a request that fails late does not end the subscription of a later request", async () => {
+    const answers = [new Promise<boolean>(() => {})];
+    await using it = await world(() => answers.shift() ?? true);
+    const first = codeOf(it.channels.subscribe("news"));
+    await it.sim.settle(it.channels.renewed({}));
+    await it.sim.settle(it.channels.subscribe("news"));
+    expect([await it.sim.settle(first), await it.members("news")]).toEqual(["handler-failed", ["alice"]]);
+  });
+
+  test("a removed client does not get back in with a right that an unfinished request got earlier", async () => {
+    const maySee = Promise.withResolvers<boolean>();
+    const mayReturn = Promise.withResolvers<boolean>();
+    const answers = [true];
+    await using it = await world(({ action }) =>
+      action === "presence" ? maySee.promise : answers.shift() ?? mayReturn.promise
+    );
+    const first = it.channels.subscribe("room:1", true);
+    await it.sim.clock.advance(1);
+    it.channels.removedFrom("room:1");
+    const second = codeOf(it.channels.subscribe("room:1"));
+    maySee.resolve(true);
+    await it.sim.settle(first);
+    expect(await it.members("room:1")).toEqual([]);
+    mayReturn.resolve(false);
+    expect(await second).toBe("unauthorized");
+  });
+
   test("a client that may not see who joins, and asks for that, is no longer subscribed", async () => {
     await using it = await world(({ action }) => action === "subscribe");
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1" }));
