@@ -67,6 +67,8 @@ export class Channel implements ClientChannel {
   #wantsPresence = false;
   /** How many requests to subscribe have no reply yet. */
   #inFlight = 0;
+  /** The number of the latest request to subscribe. */
+  #lastNumber = 0;
   /** Runs until the client subscribes again after a failure of the server. */
   #pause: Timer | undefined;
 
@@ -145,6 +147,7 @@ export class Channel implements ClientChannel {
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
+    const number = ++this.#lastNumber;
     this.#inFlight++;
     try {
       await this.#ask(TOPIC.subscribe, request, { timeoutMs: SUBSCRIBE_TIMEOUT_MS }, true);
@@ -158,7 +161,11 @@ export class Channel implements ClientChannel {
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "timeout") void this.enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
-      else this.#removed(error);
+      else {
+        // The node may grant a later request.
+        if (number < this.#lastNumber) void this.#leave();
+        this.#removed(error);
+      }
     } finally {
       this.#inFlight--;
     }

@@ -133,6 +133,17 @@ test("a client that begins to listen for members does not get the event `subscri
   client.close();
 });
 
+test("a client whose subscription fails leaves the channel if a later request may have subscribed it", async () => {
+  const { client, socket } = await connected();
+  const room = client.channel("news");
+  const subscribed = codeOf(room.subscribe());
+  room.on("join", () => {});
+  socket.say(encodeReply(1, new FlotillaError("handler-failed", "no database")));
+  expect(await subscribed).toBe("handler-failed");
+  client.close();
+  expect((socket.frames.at(-1) as RequestFrame).topic).toBe(TOPIC.unsubscribe);
+});
+
 test("a publication in a channel whose name is too long is refused, and reaches no other channel", async () => {
   const { client, socket } = await connected();
   expect(await codeOf(client.channel("x".repeat(300)).publish("hi"))).toBe("invalid-option");
