@@ -1,19 +1,13 @@
-import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
+import { checkChannelName } from "../channel/contract.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
-import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
-import { isPlainObject } from "../lib/plain_object.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import { ClientRights, hasCode, VERBS } from "./client_rights.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
-import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
-import { withDeadline } from "./with_deadline.ts";
-
-/** How many rights of one client are remembered. A right allows one action in one channel. */
-const RIGHTS_MAX = 4_096;
-
-type Action = ChannelAccess["action"];
+import type { Identity, RouteOptions, Serving } from "./serving.ts";
 
 /** A client's wish to be in a channel. All its requests to subscribe share it, until it leaves or is removed. */
 interface Wish {
@@ -23,15 +17,12 @@ interface Wish {
   requests: number;
 }
 
-/** What one client does in channels, and what it may do there. */
+/** What one client does in channels. */
 export class ClientChannels {
   readonly #serving: Serving;
-  readonly #authorize: RouteOptions["authorize"];
   readonly #connectionId: string;
   readonly #sink: ConnectionSink;
-  #identity: Identity;
-  /** What the client may do, by action and channel. The oldest entry comes first. */
-  readonly #rights = new Map<string, Promise<MemberOptions>>();
+  readonly #rights: ClientRights;
   /** The checks for which publications wait, by channel. Undefined until the client publishes, to save memory. */
   #publishChecks: Map<string, Promise<unknown>> | undefined;
   /** By channel: resolves when the next request for the members may start. Undefined until the client asks. */
@@ -39,12 +30,6 @@ export class ClientChannels {
   /** Undefined until the client leaves a channel, to save memory. */
   #leaves: RecentLeaves | undefined;
   #hasEnded = false;
-  /** How many times rights were taken back. */
-  #revocations = 0;
-  /** How many times the client has sent new credentials. */
-  #renewals = 0;
-  /** The channels that the identity lists. The client may subscribe there. */
-  #given: Map<string, MemberOptions>;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Does not
    * have the channels to which the application has added the client.
@@ -59,11 +44,9 @@ export class ClientChannels {
     identity: Identity,
   ) {
     this.#serving = serving;
-    this.#authorize = authorize;
     this.#connectionId = connectionId;
     this.#sink = sink;
-    this.#identity = identity;
-    this.#given = givenBy(identity);
+    this.#rights = new ClientRights(serving, authorize, connectionId, identity);
   }
 
   /** Answers a request of an SDK client about channels. Rejects with the error that the client gets. */
@@ -84,7 +67,7 @@ export class ClientChannels {
         }
         const message = decodePublish(data);
         await this.#checkPublishing(message.channel);
-        const sender = { connectionId: this.#connectionId, userId: this.#identity.userId ?? null };
+        const sender = { connectionId: this.#connectionId, userId: this.#rights.userId };
         return JSON.stringify(await channels.publish(message.channel, message.data, {}, sender));
       }
       case TOPIC.members:
@@ -123,7 +106,7 @@ export class ClientChannels {
         `cannot ${VERBS.presence} ${shown(channel)}: the connection was lost`,
       );
     }
-    await this.#check("presence", channel);
+    await this.#rights.check("presence", channel);
     return JSON.stringify(await this.#serving.channels.members(channel));
   }
 
@@ -156,8 +139,8 @@ export class ClientChannels {
 
   async #enter(channel: string, wish: Wish): Promise<void> {
     const { presence } = wish;
-    const { info } = await this.#check("subscribe", channel);
-    if (presence) await this.#check("presence", channel);
+    const { info } = await this.#rights.check("subscribe", channel);
+    if (presence) await this.#rights.check("presence", channel);
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
@@ -171,11 +154,7 @@ export class ClientChannels {
 
   /** See `ConnectionSink.removedFrom`. */
   removedFrom(channel: string): boolean {
-    this.#given.delete(channel);
-    this.#revocations++;
-    for (const action of ["subscribe", "publish", "presence"] as const) {
-      this.#rights.delete(keyOf(action, channel));
-    }
+    this.#rights.revoke(channel);
     return this.#subscribed.delete(channel);
   }
 
@@ -185,15 +164,7 @@ export class ClientChannels {
    * connection. The SDK then reconnects and keeps trying to subscribe, which it would not do after a removal.
    */
   async renewed(identity: Identity): Promise<void> {
-    const earlier = givenBy(this.#identity);
-    this.#identity = identity;
-    this.#renewals++;
-    this.#rights.clear();
-    this.#revocations++;
-    this.#given = givenBy(identity);
-    for (const channel of this.#given.keys()) {
-      if (!earlier.has(channel)) this.#wishFor(channel);
-    }
+    for (const channel of this.#rights.renew(identity)) this.#wishFor(channel);
     for (const [channel, wish] of [...this.#subscribed]) {
       try {
         await this.#enter(channel, wish);
@@ -206,102 +177,18 @@ export class ClientChannels {
     }
   }
 
-  /**
-   * Resolves if the client may do `action` in `channel`. Otherwise, rejects with `unauthorized` or
-   * `handler-failed`.
-   */
-  async #check(action: Action, channel: string): Promise<MemberOptions> {
-    // The client may have sent anything in place of a name.
-    checkChannelName(channel);
-    const key = keyOf(action, channel);
-    for (;;) {
-      const given = action === "subscribe" ? this.#given.get(channel) : undefined;
-      if (given !== undefined) return given;
-      const revocations = this.#revocations;
-      const renewals = this.#renewals;
-      const right = this.#rights.get(key) ?? this.#ask(action, channel);
-      this.#rights.set(key, right);
-      if (this.#rights.size > RIGHTS_MAX) this.#rights.delete(this.#rights.keys().next().value as string);
-      try {
-        const granted = await right;
-        // If rights were taken back in the meantime, this one may be among them.
-        if (this.#revocations === revocations) return granted;
-      } catch (thrown) {
-        if (this.#rights.get(key) === right) this.#rights.delete(key);
-        // If the client has new credentials by now, a refusal does not count. A failure always counts. Otherwise,
-        // frequent renewals would keep a client subscribed for as long as `authorize` hangs.
-        if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
-      }
-    }
-  }
-
   /** Publications in one channel share a running check, so they stay in order if `authorize` is asked again. */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();
     let check = checks.get(channel);
     if (check === undefined) {
-      check = this.#check("publish", channel);
+      check = this.#rights.check("publish", channel);
       checks.set(channel, check);
       const forget = (): void => void checks.delete(channel);
       check.then(forget, forget);
     }
     return check;
   }
-
-  async #ask(action: Action, name: string): Promise<MemberOptions> {
-    const refuse = (code: "unauthorized" | "handler-failed", why: string): FlotillaError => {
-      this.#serving.countRejection(code);
-      return new FlotillaError(code, `cannot ${VERBS[action]} ${shown(name)}: ${why}`);
-    };
-    if (this.#authorize === undefined) {
-      if (this.#serving.dev) return {};
-      throw refuse("unauthorized", "the server has no option authorize, which decides who may use channels");
-    }
-    const authorize = this.#authorize;
-    const identity = { ...this.#identity, connectionId: this.#connectionId };
-    let answer: unknown;
-    try {
-      answer = await withDeadline(
-        this.#serving.clock,
-        () => authorize({ identity, kind: "channel", name, action }),
-      );
-    } catch (thrown) {
-      this.#serving.logger.error("refused a client: authorize failed", {
-        connectionId: this.#connectionId,
-        channel: name,
-        ...describeThrown(thrown),
-      });
-      throw refuse("handler-failed", "the server could not decide whether you may do this");
-    }
-    if (answer === true) return {};
-    if (isPlainObject(answer) && Object.keys(answer).join() === "info") return answer;
-    if (answer) {
-      this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
-        connectionId: this.#connectionId,
-        channel: name,
-        returned: shown(answer),
-      });
-    }
-    throw refuse("unauthorized", "you may not do this");
-  }
-}
-
-const VERBS = {
-  subscribe: "subscribe to channel",
-  publish: "publish in channel",
-  presence: "see the members of channel",
-};
-
-function hasCode(thrown: unknown, code: ErrorCode): boolean {
-  return thrown instanceof FlotillaError && thrown.code === code;
-}
-
-function givenBy({ channels = {} }: Identity): Map<string, MemberOptions> {
-  return new Map(Object.entries(channels));
-}
-
-function keyOf(action: Action, channel: string): string {
-  return `${action} ${channel}`;
 }
 
 function textOf(data: string | Bytes): string {

@@ -1,0 +1,147 @@
+import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
+import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
+import { isPlainObject } from "../lib/plain_object.ts";
+import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
+import { withDeadline } from "./with_deadline.ts";
+
+/** How many rights of one client are remembered. A right allows one action in one channel. */
+const RIGHTS_MAX = 4_096;
+
+type Action = ChannelAccess["action"];
+
+/** What one client may do in channels. Asks `authorize`, and remembers what it has allowed. */
+export class ClientRights {
+  readonly #serving: Serving;
+  readonly #authorize: RouteOptions["authorize"];
+  readonly #connectionId: string;
+  #identity: Identity;
+  /** What the client may do, by action and channel. The oldest entry comes first. */
+  readonly #rights = new Map<string, Promise<MemberOptions>>();
+  /** How many times rights were taken back. */
+  #revocations = 0;
+  /** How many times the client has sent new credentials. */
+  #renewals = 0;
+  /** The channels that the identity lists. The client may subscribe there. */
+  #given: Map<string, MemberOptions>;
+
+  constructor(
+    serving: Serving,
+    authorize: RouteOptions["authorize"],
+    connectionId: string,
+    identity: Identity,
+  ) {
+    this.#serving = serving;
+    this.#authorize = authorize;
+    this.#connectionId = connectionId;
+    this.#identity = identity;
+    this.#given = givenBy(identity);
+  }
+
+  get userId(): string | null {
+    return this.#identity.userId ?? null;
+  }
+
+  /** Takes back all rights in one channel. */
+  revoke(channel: string): void {
+    this.#given.delete(channel);
+    this.#revocations++;
+    for (const action of ["subscribe", "publish", "presence"] as const) {
+      this.#rights.delete(keyOf(action, channel));
+    }
+  }
+
+  /** Takes back the rights of the old identity. Returns the channels that only the new identity lists. */
+  renew(identity: Identity): string[] {
+    const earlier = givenBy(this.#identity);
+    this.#identity = identity;
+    this.#renewals++;
+    this.#rights.clear();
+    this.#revocations++;
+    this.#given = givenBy(identity);
+    return [...this.#given.keys()].filter((channel) => !earlier.has(channel));
+  }
+
+  /**
+   * Resolves if the client may do `action` in `channel`. Otherwise, rejects with `unauthorized` or
+   * `handler-failed`.
+   */
+  async check(action: Action, channel: string): Promise<MemberOptions> {
+    // The client may have sent anything in place of a name.
+    checkChannelName(channel);
+    const key = keyOf(action, channel);
+    for (;;) {
+      const given = action === "subscribe" ? this.#given.get(channel) : undefined;
+      if (given !== undefined) return given;
+      const revocations = this.#revocations;
+      const renewals = this.#renewals;
+      const right = this.#rights.get(key) ?? this.#ask(action, channel);
+      this.#rights.set(key, right);
+      if (this.#rights.size > RIGHTS_MAX) this.#rights.delete(this.#rights.keys().next().value as string);
+      try {
+        const granted = await right;
+        // If rights were taken back in the meantime, this one may be among them.
+        if (this.#revocations === revocations) return granted;
+      } catch (thrown) {
+        if (this.#rights.get(key) === right) this.#rights.delete(key);
+        // If the client has new credentials by now, a refusal does not count. A failure always counts. Otherwise,
+        // frequent renewals would keep a client subscribed for as long as `authorize` hangs.
+        if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
+      }
+    }
+  }
+
+  async #ask(action: Action, name: string): Promise<MemberOptions> {
+    const refuse = (code: "unauthorized" | "handler-failed", why: string): FlotillaError => {
+      this.#serving.countRejection(code);
+      return new FlotillaError(code, `cannot ${VERBS[action]} ${shown(name)}: ${why}`);
+    };
+    if (this.#authorize === undefined) {
+      if (this.#serving.dev) return {};
+      throw refuse("unauthorized", "the server has no option authorize, which decides who may use channels");
+    }
+    const authorize = this.#authorize;
+    const identity = { ...this.#identity, connectionId: this.#connectionId };
+    let answer: unknown;
+    try {
+      answer = await withDeadline(
+        this.#serving.clock,
+        () => authorize({ identity, kind: "channel", name, action }),
+      );
+    } catch (thrown) {
+      this.#serving.logger.error("refused a client: authorize failed", {
+        connectionId: this.#connectionId,
+        channel: name,
+        ...describeThrown(thrown),
+      });
+      throw refuse("handler-failed", "the server could not decide whether you may do this");
+    }
+    if (answer === true) return {};
+    if (isPlainObject(answer) && Object.keys(answer).join() === "info") return answer;
+    if (answer) {
+      this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
+        connectionId: this.#connectionId,
+        channel: name,
+        returned: shown(answer),
+      });
+    }
+    throw refuse("unauthorized", "you may not do this");
+  }
+}
+
+export const VERBS = {
+  subscribe: "subscribe to channel",
+  publish: "publish in channel",
+  presence: "see the members of channel",
+};
+
+export function hasCode(thrown: unknown, code: ErrorCode): boolean {
+  return thrown instanceof FlotillaError && thrown.code === code;
+}
+
+function givenBy({ channels = {} }: Identity): Map<string, MemberOptions> {
+  return new Map(Object.entries(channels));
+}
+
+function keyOf(action: Action, channel: string): string {
+  return `${action} ${channel}`;
+}
