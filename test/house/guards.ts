@@ -294,12 +294,29 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "a client that was removed from a channel goes on publishing there",
-    file: "src/server/client_channels.ts",
+    file: "src/server/client_rights.ts",
     guard: "this.#rights.delete(keyOf(action, channel));",
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName:
       "a client gets the event `removed` when a server removes it from a channel, and loses the rights that authorize has granted",
+  },
+  {
+    harm: "one client blocks a node with requests for the members of a large channel",
+    file: "src/server/client_channels.ts",
+    guard: "this.#membersInTurn(textOf(data))",
+    instead: "this.#members(textOf(data))",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a client that floods the node with members() gets one list in each turn, and none after it has gone",
+  },
+  {
+    harm: "a client that keeps joining and leaving fills the queues of slower members",
+    file: "src/server/recent_leaves.ts",
+    guard: "< LEAVES_MAX",
+    instead: "< Infinity",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a client that joins and leaves 10,000 times a second does not get a slower member closed",
   },
   {
     harm: "one client fills the tables of all nodes with subscriptions",
@@ -456,7 +473,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a new subscriber misses what is published right after it has subscribed",
     file: "src/channel/channels.ts",
-    guard: "await this.#audiences.confirmed();",
+    guard: "await this.#audiences.confirmed(channelAudience(name));",
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName: "a subscriber gets what a distant node publishes right after add() has resolved",
@@ -530,7 +547,7 @@ const GUARANTEES: readonly Guard[] = [
   },
   {
     harm: "any truthy result of authorize allows an action",
-    file: "src/server/client_channels.ts",
+    file: "src/server/client_rights.ts",
     guard: "if (answer === true) return {};",
     instead: "if (answer) return {};",
     testFile: "test/channel/rights.test.ts",
@@ -538,7 +555,7 @@ const GUARANTEES: readonly Guard[] = [
   },
   {
     harm: "an action is allowed if authorize throws",
-    file: "src/server/client_channels.ts",
+    file: "src/server/client_rights.ts",
     guard: 'throw refuse("handler-failed", "the server could not decide whether you may do this");',
     instead: "return {};",
     testFile: "test/channel/clients.test.ts",
@@ -546,7 +563,7 @@ const GUARANTEES: readonly Guard[] = [
   },
   {
     harm: "clients may use all channels of a server without authorize",
-    file: "src/server/client_channels.ts",
+    file: "src/server/client_rights.ts",
     guard: "if (this.#serving.dev) return {};",
     instead: "return {};",
     testFile: "test/channel/rights.test.ts",
