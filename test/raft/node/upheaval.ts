@@ -134,8 +134,10 @@ class Run {
   }
 
   async #start(node: SimRaftNode): Promise<void> {
-    await node.start();
+    const started = node.start();
+    // The node may emit the events for its stored entries before `started` resolves.
     this.#observe(node);
+    await started;
   }
 
   #observe(node: SimRaftNode): void {
