@@ -164,15 +164,22 @@ export class ClientChannels {
    * connection. The SDK then reconnects and keeps trying to subscribe, which it would not do after a removal.
    */
   async renewed(identity: Identity): Promise<void> {
-    for (const channel of this.#rights.renew(identity)) this.#wishFor(channel);
-    for (const [channel, wish] of [...this.#subscribed]) {
-      try {
-        await this.#enter(channel, wish);
-      } catch (thrown) {
-        if (hasCode(thrown, "handler-failed")) return this.#sink.close(CLOSE.internal, "authorize failed");
-        if (hasCode(thrown, "unauthorized")) {
-          this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
-        }
+    const earlier = [...this.#subscribed];
+    const added = this.#rights.renew(identity).filter((channel) => !this.#subscribed.has(channel))
+      .map((channel) => [channel, this.#wishFor(channel)] as const);
+    // The added channels come last, because they may only fit when other subscriptions have ended.
+    for (const wishes of [earlier, added]) {
+      await Promise.all(wishes.map(([channel, wish]) => this.#enterOrRevoke(channel, wish)));
+    }
+  }
+
+  async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
+    try {
+      await this.#enter(channel, wish);
+    } catch (thrown) {
+      if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
+      if (hasCode(thrown, "unauthorized")) {
+        this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
       }
     }
   }

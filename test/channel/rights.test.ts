@@ -194,6 +194,25 @@ describe("new credentials", () => {
     ]);
   });
 
+  test("a refusal does not wait until authorize has decided about the client's other channels", async () => {
+    await using it = await world(({ identity, name }) =>
+      identity.tags === undefined || sleep(it.node.clock, 1_000).then(() => name !== "secret")
+    );
+    for (const name of ["a", "b", "secret"]) await it.sim.settle(it.channels.subscribe(name));
+    void it.channels.renewed({ tags: {} });
+    await it.sim.clock.advance(1_500);
+    expect(await it.members("secret")).toEqual([]);
+  });
+
+  test("new credentials can replace a channel of a client that is in as many channels as it may", async () => {
+    await using it = await world(({ identity, name }) => identity.channels === undefined || name !== "0");
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    await it.sim.settle(it.channels.renewed({ channels: { new: {} } }));
+    expect(await it.members("new")).toEqual(["alice"]);
+  });
+
   test("new credentials of another user are refused, so the connection closes when the old ones expire", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
