@@ -17,6 +17,11 @@ const RENEW_BEFORE_MS = 60_000;
  * client is not asked again.
  */
 const RENEW_MS_MIN = 20;
+/**
+ * How many requests for new credentials a client may answer late. It gets about 12 in the last minute before its
+ * credentials expire. Each answer restarts the checks of `authorize`, so many answers could put off a refusal.
+ */
+const UNANSWERED_MAX = 16;
 
 /** How a client was admitted, and for how long. */
 export interface Authorization {
@@ -101,7 +106,9 @@ export class Expiry implements SocketEvents {
         this.#serving.countRejection("unauthorized");
         return this.#socket.close(CLOSE.unauthorized, EXPIRED);
       }
-      if (mayRenew && this.#socket.send(encodeRenew())) this.#unanswered++;
+      if (mayRenew && this.#socket.send(encodeRenew()) && this.#unanswered < UNANSWERED_MAX) {
+        this.#unanswered++;
+      }
       this.#wait();
     });
   }

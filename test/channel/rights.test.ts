@@ -244,6 +244,35 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
+  test("a client cannot save up requests for new credentials to keep putting off a refusal", async () => {
+    let isAllowed = true;
+    await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
+    await it.sim.settle(it.channels.subscribe("news"));
+    const admission = () => ({
+      connectionId: "alice",
+      identity: {},
+      expiresAt: it.node.clock.wallTime() + 1_000,
+    });
+    const expiry = new Expiry(NO_EVENTS, Object.assign(it.sink, { terminate: () => {} }), {
+      ...admission(),
+      url: "ws://node.test/ws",
+      headers: new Headers(),
+      identify: async () => ({ ...admission(), admitted: true, hasRandomId: false, ownId: false }),
+      renewed: (identity) => void it.channels.renewed(identity),
+    }, it.node.cluster.serving);
+    const keepRenewing = async (pauseMs: number): Promise<void> => {
+      for (let renewal = 0; renewal < 30; renewal++) {
+        await it.sim.clock.advance(pauseMs);
+        expiry.message(encodeRenewal({}));
+      }
+    };
+    await keepRenewing(990);
+    expect(it.sink.closedWith).toBeUndefined();
+    isAllowed = false;
+    await keepRenewing(8);
+    expect(await it.members("news")).toEqual([]);
+  });
+
   test("a subscription that was refused for the old credentials is decided again for the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];

@@ -302,6 +302,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a client gets the event `removed` when a server removes it from a channel, and loses the rights that authorize has granted",
   },
   {
+    harm: "a client stays in a forbidden channel by renewing its credentials again and again",
+    file: "src/server/expiry.ts",
+    guard: "< UNANSWERED_MAX",
+    instead: "< Infinity",
+    testFile: "test/channel/rights.test.ts",
+    testName: "a client cannot save up requests for new credentials to keep putting off a refusal",
+  },
+  {
     harm: "one client blocks a node with requests for the members of a large channel",
     file: "src/server/client_channels.ts",
     guard: "this.#membersInTurn(textOf(data))",
