@@ -37,6 +37,8 @@ interface Events {
   readonly leave: Member;
   readonly subscribed: { readonly recovered: boolean };
   readonly removed: FlotillaError;
+  /** Only for this class: the client has a new connection. */
+  readonly connected: null;
 }
 
 /** A frame from the node about one channel. */
@@ -88,7 +90,7 @@ export class Channel implements ClientChannel {
       // Without this handler, the runtime would then report an unhandled rejection.
       promise.catch(() => {});
       this.#wanted = Object.assign(settle, { promise });
-      void this.enter();
+      void this.#enter();
     }
     return this.#wanted.promise;
   }
@@ -116,6 +118,8 @@ export class Channel implements ClientChannel {
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
       this.#events.on("leave", (member) => changes.set(personOf(member), null)),
+      // The request is repeated, and its reply is newer than the events of the lost connection.
+      this.#events.on("connected", () => changes.clear()),
     ];
     try {
       const listed: Member[] = JSON.parse(await this.#ask(TOPIC.members, this.name) as string);
@@ -131,18 +135,21 @@ export class Channel implements ClientChannel {
     const call = listener as (...args: unknown[]) => void;
     if ((event === "join" || event === "leave") && !this.#wantsPresence) {
       this.#wantsPresence = true;
-      if (this.#wanted !== undefined) void this.enter(false);
+      if (this.#wanted !== undefined) void this.#enter(false);
     }
     return event === "message"
       ? this.#events.on(event, ({ data, info }) => call(data, info))
       : this.#events.on(event, call);
   }
 
-  /**
-   * Must be called for each new connection: subscribes there if the application wants that. `isNew`: whether the
-   * connection was not subscribed before.
-   */
-  async enter(isNew = true): Promise<void> {
+  /** Must be called for each new connection. */
+  connected(): void {
+    this.#events.emit("connected", null);
+    void this.#enter();
+  }
+
+  /** Subscribes if the application wants that. `isNew`: whether the connection was not subscribed before. */
+  async #enter(isNew = true): Promise<void> {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
@@ -159,7 +166,7 @@ export class Channel implements ClientChannel {
       const error = thrown as FlotillaError;
       // After `node-lost`, the client subscribes on its next connection.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
-      if (error.code === "timeout") void this.enter(isNew);
+      if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else {
         // The node may grant a later request.
@@ -179,7 +186,7 @@ export class Channel implements ClientChannel {
   #enterLater(): void {
     const { clock, random } = this.#settings;
     this.#pause?.cancel();
-    this.#pause = clock.timer(Math.ceil(PAUSE_MS * (1 + random.float())), () => void this.enter());
+    this.#pause = clock.timer(Math.ceil(PAUSE_MS * (1 + random.float())), () => void this.#enter());
   }
 
   /** Must be called when the client has ended. */

@@ -271,7 +271,7 @@ export class Client implements FlotillaClient {
     this.#connectionId = connection.connectionId;
     this.#nodeId = connection.nodeId;
     this.#openedAt = this.#settings.clock.now();
-    for (const channel of this.#channels.values()) void channel.enter();
+    for (const channel of this.#channels.values()) channel.connected();
     this.#requests.repeat(connection);
     this.#unsent.flush(connection);
   }

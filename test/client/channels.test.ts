@@ -218,3 +218,19 @@ test("the result of members() agrees with the events that arrive in the same tur
   expect(await members).toEqual([...ann, guest, newcomer]);
   client.close();
 });
+
+test("members() does not apply the events of a lost connection to the list from the next connection", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ clock, reconnect: true });
+  await clock.advance(1);
+  const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+  const members = client.channel("room").members();
+  node.sockets[0]?.say(encodePresence("room", "leave", ann));
+  node.sockets[0]?.say(encodePresence("room", "join", { ...ann, connectionId: "bob" }));
+  node.sockets[0]?.lose(1006);
+  await clock.advance(1_000);
+  node.sockets[1]?.say(encodeReply(1, JSON.stringify([ann])));
+  expect(await members).toEqual([ann]);
+  client.close();
+});
