@@ -1,5 +1,5 @@
 /**
- * The nodes of `npm start`, which run as processes and are used through their HTTP API, and their clients.
+ * The nodes of `npm start` and their clients. Each node is a process that is controlled through its HTTP API.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { request } from "node:http";
@@ -20,7 +20,7 @@ const REQUEST_MS = 6_000;
 /** A stream fails when it makes no progress for this time. */
 const STREAM_MS = 10_000;
 
-/** The API's answer to a stream. */
+/** The response of the HTTP API to the upload of a stream. */
 export interface Streamed {
   readonly outcome: Outcome;
   readonly bytes: number;
@@ -204,7 +204,7 @@ export class DemoNode {
     return members.map(({ connectionId }) => connectionId).sort();
   }
 
-  /** Asks this node to send a message to all clients in the room. Returns their number. */
+  /** Asks this node to send a message to all clients in the room. Returns the number of receivers. */
   async publish(text: string): Promise<number> {
     const init = { method: "POST", headers: { "content-type": "text/plain" }, body: text };
     return (await this.#request(`/api/channels/${ROOM}`, init) as Published).connections;

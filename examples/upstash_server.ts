@@ -176,7 +176,7 @@ async function jsonOf(context: Context): Promise<unknown> {
   return await context.req.json<unknown>().catch(() => undefined);
 }
 
-/** Encodes all strings except "OK" in base64, as Upstash does on request. */
+/** Encodes all strings except "OK" in base64, as Upstash does if the client asks for it. */
 function encoded(answer: unknown): unknown {
   if (Array.isArray(answer)) return answer.map(encoded);
   if (answer === "OK") return answer;

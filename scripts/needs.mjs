@@ -39,7 +39,7 @@ export const withoutOptions = Object.fromEntries(
   Object.keys(VARIABLES).map((kind) => [`without-${kind}`, { type: "boolean", default: false }]),
 );
 
-/** Returns the kinds to skip, from the option values that parseArgs returned. */
+/** Returns the kinds of tests to skip (`brokers`, `browser`). `values` are the options from `parseArgs`. */
 export const leftOut = (values) => Object.keys(VARIABLES).filter((kind) => values[`without-${kind}`]);
 
 /** Returns the environment variables that make tests skip everything that needs `kinds`. */

@@ -86,16 +86,16 @@ export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
 /**
  * `npm test` runs each of these test files on only one of the three runtimes, to save time. Their tests
  * either run in a simulation, or stop a broker that needs ten seconds to start again, or check the Socket.IO
- * adapter, which has no code for a single runtime.
- * `npm run verify -- runtimes` runs each of these files on all runtimes.
+ * adapter, which has no runtime-specific code. `npm run verify -- runtimes` runs each of these files on all
+ * runtimes.
  */
 const RUNS_ON_ONE =
   /^test\/((raft|directory|replica|router|cluster|link|house)\/|channel\/(channels|model)\.|socket_io\/adapter\.)|_faults\.test\.ts$/;
 export const runsOnOne = (file) => RUNS_ON_ONE.test(file) && !isMixed(file);
 
 /**
- * Returns those runtimes of `names` on which `file` runs. For a file that runs on only one runtime, every
- * call returns the same runtime.
+ * Returns those runtimes of `names` on which `file` runs. If the file runs on only one runtime, its path
+ * determines which one.
  */
 function runtimesFor(file, names, { everywhere }) {
   if (isMixed(file)) return ["node"];
@@ -224,8 +224,8 @@ async function runProcess({ files, runtime }, { full, envFor }) {
 }
 
 /**
- * Splits `files` into lists of at most `max`. Neighbours go into different lists, because they often take
- * equally long.
+ * Splits `files` into lists of at most `max` files. Adjacent files go into different lists, because slow
+ * files are often next to each other.
  */
 function split(files, max) {
   const count = Math.ceil(files.length / max);
@@ -247,7 +247,8 @@ export async function runFiles(files, names, options = {}) {
     const max = full || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
     return split(own.filter((file) => !isMixed(file)), max).map((files) => ({ files, runtime }));
   });
-  // Starts the longest lists first, so that none of them still runs alone at the end.
+  // Starts the longest lists of files first, so that the run does not end with one long list and idle
+  // processors.
   units.sort((a, b) => b.files.length - a.files.length);
   /** Runs files until all `queues` are empty. Prefers the first queue. */
   const drain = async (...queues) => {

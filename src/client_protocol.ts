@@ -163,13 +163,13 @@ export interface MessageInfo {
 export interface PublicationId {
   /** A random number that identifies the publishing node. It changes when the node restarts. */
   readonly origin: number;
-  /** Counts the publications of that node, from 1. */
+  /** The sequence number of the publication on the publishing node, from 1. */
   readonly number: number;
 }
 
 /** The fields of a `publication` frame before its payload. */
 export interface PublicationHead extends PublicationId {
-  /** Empty for a broadcast or a message to a user, which the application gets as an ordinary message. */
+  /** Empty for a broadcast or a message to a user. The client emits both as ordinary messages. */
   readonly channel: string;
   readonly info: MessageInfo;
 }
@@ -421,7 +421,7 @@ export function encodePublicationHead(
   return frame;
 }
 
-/** Decodes a `publication`, or only its beginning. @throws FlotillaError `malformed` */
+/** Decodes a `publication`, with or without its payload. @throws FlotillaError `malformed` */
 export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publication" }> {
   const view = viewOf(frame);
   let at = PUBLICATION_HEADER_BYTES;
@@ -443,7 +443,7 @@ export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publ
 
 /**
  * Encodes the data of a request to publish: format u8 | length of the name u8 | name of the channel | message.
- * Throws `invalid-option` if the name is too long for its length.
+ * Throws `invalid-option` if the name is longer than `CHANNEL_BYTES_MAX` bytes.
  */
 export function encodePublish(channel: string, data: string | Uint8Array): Bytes {
   const [name, payload] = [utf8(channel), typeof data === "string" ? utf8(data) : data];
@@ -608,7 +608,10 @@ function withText(head: Bytes, text: string): Bytes {
   return frame;
 }
 
-/** Returns a frame that has `number` after its kind. The format and the bytes of `data` are at its end. */
+/**
+ * Encodes a frame: `kind`, `number`, the rest of the header, and `data`. The last byte of the header is the
+ * format of `data`.
+ */
 function withData(kind: number, headerBytes: number, number: number, data: string | Uint8Array): Bytes {
   const payload = typeof data === "string" ? utf8(data) : data;
   const frame = numbered(kind, number, headerBytes + payload.byteLength);
@@ -617,7 +620,7 @@ function withData(kind: number, headerBytes: number, number: number, data: strin
   return frame;
 }
 
-/** Decodes the payload at the end of a frame. Its format is in the byte `formatAt`. */
+/** Decodes the payload that begins at offset `at`. The byte at offset `formatAt` gives its format. */
 function dataIn(frame: Bytes, at: number, formatAt = at - 1): string | Bytes {
   const format = frame[formatAt] as number;
   if (format === FORMAT.text) return textIn(frame, at);

@@ -150,8 +150,8 @@ export function servable(
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       address.usesTls = forNodes.usesTls;
-      // Usually keeps the option `nodePort`, because it may be the port of a proxy in front of this node.
-      // Replaces it if it is 0, or if it is the port for clients while nodes use a separate port.
+      // Other nodes must dial `forNodes.port` if the option `nodePort` is 0 or is the port for clients. Any
+      // other `nodePort` is kept, because it may be the port of a proxy in front of this node.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },

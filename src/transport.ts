@@ -22,8 +22,8 @@ export type TransportFeature =
   | "private";
 
 /**
- * A path to a peer, for example a WebSocket. The links find out whether it leads to the node that it claims.
- * Compare paths by identity.
+ * A path to a peer, for example a WebSocket. The links verify that the peer is the node it claims to be.
+ * Compare paths with `===`.
  */
 export interface Path {
   /** Whether nobody else can read or change packets on this path: it stays on one machine or uses TLS. */
@@ -31,9 +31,9 @@ export interface Path {
   /** Whether both ends seem to be on the same machine, judged by their loopback addresses. */
   readonly sameHost: boolean;
   /**
-   * Whether this node opened the path. With TLS, it has then verified the other end's certificate. The other
-   * end must have accepted the path: if both ends have opened or both have accepted it, the links refuse the
-   * path, because a third party relays it.
+   * Whether this node opened the path. With TLS, it has then verified the other end's certificate. Exactly
+   * one end of a path must be outbound. If both are or neither is, a third party is relaying the traffic, and
+   * the links refuse the path.
    */
   readonly outbound: boolean;
   /**

@@ -98,8 +98,8 @@ export class MemoryHub {
   }
 
   /**
-   * Replaces the faults for packets from `from` to `to`. Without `from` and `to`, replaces the faults between
-   * all pairs of nodes that have no faults of their own.
+   * Sets the faults for packets from `from` to `to`. Without `from` and `to`, sets the hub's default faults,
+   * which apply wherever none were set for a specific pair of nodes.
    */
   setFaults(faults: Partial<FaultPlan>, from?: string, to?: string): void {
     const plan = faultPlan(faults, this.#lossless);

@@ -309,7 +309,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
       return path.refuse("own-id", "both nodes have the same nodeId; give each node its own");
     }
     if (loop?.nodeId !== undefined && loop.nodeId !== hello.nodeId) {
-      logger.debug("an address leads to another node than expected", {
+      logger.debug("found an unexpected node at an address", {
         expected: loop.nodeId,
         nodeId: hello.nodeId,
         url: loop.url,
@@ -353,8 +353,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const reached = proven.flatMap(({ nodeId }) => nodeId ?? []);
     return this.#book.listed(reached).map(({ entry, nodeId }) => ({
       entry,
-      // If this node has reached nobody at the address, the entry names the peer that announces the address as
-      // its own. That peer may have dialled this node, although this node cannot dial the peer.
+      // If dialling has found no node at this address, use the peer that announces the address as its own. A
+      // peer that cannot be dialled may still be connected, because it has dialled this node.
       nodeId: nodeId ?? proven.find(({ hello }) => hello?.url === entry)?.nodeId,
     }));
   }

@@ -137,12 +137,14 @@ export class DialLoop {
   lost(nodeId: string): void {
     this.#searchBackoff.reset();
     if (this.#state !== "resting") return;
-    // The pause is random, because the other node may dial as well.
+    // A random pause makes it unlikely that both nodes dial each other at the same moment.
     if (this.#nodeId === nodeId) this.#dialIn(jittered(this.#dialling.context.random, BACKOFF_MS_MIN));
     else this.#search();
   }
 
-  /** Called when a peer has sent this address again. If the pauses have become long, dials soon. */
+  /**
+   * Called when a peer has sent this address again. Cuts a long backoff short, so that the loop dials soon.
+   */
   toldAgain(): void {
     const { clock, random } = this.#dialling.context;
     if (this.#state !== "waiting" || this.#learntPauseMs < BACKOFF_MS_MAX) return;
@@ -151,7 +153,8 @@ export class DialLoop {
   }
 
   /**
-   * Called when the node at this address is connected and verified. Does not close the socket of this loop.
+   * Called when the node at this address is connected and verified. If this loop has opened a socket, the
+   * socket stays open.
    */
   rest(): void {
     if (this.#state === "stopped") return;

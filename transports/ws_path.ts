@@ -13,8 +13,8 @@ import { decodeHello, type Hello, HELLO_LENGTH_MAX } from "./ws_hello.ts";
 /** How long a socket may be open before the link layer has verified the identity of the peer. */
 const PROOF_TIMEOUT_MS = 10_000;
 /**
- * Two limits for the bytes that wait in a socket: one until the peer is verified, and one from then on.
- * Links keep far fewer bytes in flight, so a longer queue means that the peer does not read.
+ * How many bytes may wait in a socket, before and after the peer is verified. Links keep far fewer bytes in
+ * flight, so a longer queue means that the peer does not read.
  */
 const UNPROVEN_QUEUE_BYTES_MAX = 1_048_576;
 const QUEUE_BYTES_MAX = 67_108_864;

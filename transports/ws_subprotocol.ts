@@ -4,9 +4,9 @@ import { type Secret, secretsOf } from "../src/lib/secret.ts";
 
 /**
  * Returns the WebSocket subprotocols by which nodes with the same secret recognize each other: one for each
- * secret that a node accepts, beginning with the one that it uses. When a node dials another node, it offers
- * the first subprotocol, so the HTTP server can refuse strangers before they get a socket. A subprotocol
- * does not prove who a node is, since somebody may have recorded it. The links verify that.
+ * accepted secret, with the current secret first. A dialling node offers the first subprotocol, so the HTTP
+ * server can refuse strangers before they get a socket. A subprotocol can be recorded and replayed, so the
+ * links still verify the peer's identity.
  */
 export async function subprotocolsOf(secret: Secret | undefined): Promise<readonly string[]> {
   const keys = secretsOf(secret).map((each) => derivedBits("", each, "sockets between nodes"));

@@ -33,7 +33,10 @@ const RAW: Readonly<Record<string, string>> = {
   "rabbitmq by WebSocket": "raw rabbitmq",
   "hybrid": "raw rabbitmq",
 };
-/** The contenders that have an aim. The others use an HTTP or WebSocket gateway, which slows them down. */
+/**
+ * The contenders for which a performance aim is set. The other contenders have none, because an HTTP or
+ * WebSocket gateway slows them down.
+ */
 const AIMED: readonly string[] = ["redis", "redis unsealed", "rabbitmq", "hybrid"];
 
 const HEAD = [

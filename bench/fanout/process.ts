@@ -113,7 +113,10 @@ async function beBare(): Promise<void> {
   );
 }
 
-/** Returns the command `batches`, which calls `send` repeatedly for a given time. */
+/**
+ * Returns the handler of the command `batches`. It keeps `window` calls of `send` in flight for `ms`
+ * milliseconds.
+ */
 function inWindow(
   send: (ids: readonly string[]) => Promise<void>,
 ): (order: BatchesOrder) => Promise<Sent> {

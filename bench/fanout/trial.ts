@@ -12,10 +12,7 @@ export const CONTENDERS: readonly Contender[] = ["flotilla", "bare"];
 export interface Plan {
   readonly connections: number;
   readonly payloadBytes: number;
-  /**
-   * The numbers of connections to which one call sends a message. Each of these numbers is measured
-   * separately.
-   */
+  /** The fan-out sizes to measure, that is, how many connections one call addresses. */
   readonly addressed: readonly number[];
   readonly window: number;
   readonly ms: number;

@@ -26,13 +26,15 @@ export interface JoinOrder {
   readonly members: number;
 }
 
-/** When the joins began, and when all nodes knew them, in milliseconds since the Unix epoch. */
+/**
+ * When the joins began, and when they had been replicated to all nodes, in milliseconds since the Unix epoch.
+ */
 export interface Joined {
   readonly began: number;
   readonly ended: number;
 }
 
-/** How many members join in about one turn of the event loop. Between turns the node can handle I/O. */
+/** Roughly how many members join in one turn of the event loop. Between turns the node can handle I/O. */
 const CHUNK = 500;
 
 const { nodeId, nodes, presence, connections } = JSON.parse(process.argv[2] ?? "{}") as Order;
@@ -55,7 +57,7 @@ await serveCommands(`ws://127.0.0.1:${listener.port}`, {
   peersUp: () => cluster.view().nodes.filter(({ status }) => status === "up").length,
   memory: () => liveMemory(),
   cpuMs,
-  /** Lets connections of this node join some channels. */
+  /** Subscribes connections of this node to a range of channels. */
   async join({ first, channels, members }: JoinOrder): Promise<Joined> {
     const began = now();
     const chunks: Promise<unknown>[] = [];

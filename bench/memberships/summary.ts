@@ -18,7 +18,7 @@ export interface RuntimeResult extends Provenance {
   readonly presence: Measured;
 }
 
-/** The aim for the memory of a membership on a node without members, in bytes. */
+/** The aim for how many bytes a node needs for each channel member that is connected to another node. */
 const MEMBERSHIP_BYTES_AIM = 300;
 /** The aim for joins per second. A join counts when all nodes know it. */
 const PER_SECOND_AIM = 50_000;
@@ -69,7 +69,7 @@ export function aims(results: readonly RuntimeResult[]): string[] {
   });
 }
 
-/** Returns how much memory presence adds for each member, on a node without members. */
+/** Returns how many bytes presence adds on a node for each member that is connected to another node. */
 function memberBytes({ plan, plain, presence }: RuntimeResult): number {
   const added = presence.memory.remoteBytesPerChannel - plain.memory.remoteBytesPerChannel;
   return added / plan.membersPerChannel;

@@ -20,15 +20,15 @@ export interface Plan {
 
 /** The memory after all members have joined on one node, in bytes of heap. */
 export interface Memory {
-  /** On the node with the members, for each membership. */
+  /** The bytes per membership on the node to which the members are connected. */
   readonly ownBytes: number;
-  /** On a node without members, for each channel. */
+  /** The bytes per channel on a node to which no member is connected. */
   readonly remoteBytesPerChannel: number;
 }
 
-/** The members of each channel join on different nodes, all at the same time. */
+/** The measurements of the joins, which happen on several nodes at the same time. */
 export interface Joins {
-  /** How many joins per second all nodes knew. */
+  /** Joins per second. A join counts when it has been replicated to all nodes. */
   readonly perSecond: number;
   /** The processor time of all nodes together for one join, in microseconds. */
   readonly cpuUs: number;
@@ -71,10 +71,11 @@ export async function measureJoins(options: TrialOptions): Promise<Joins> {
   return { perSecond: joins * 1_000 / ms, cpuUs: (await cpuMs() - before) * 1_000 / joins };
 }
 
-/** Lets connections of a node join all channels. */
+/** Subscribes `members` connections of `node` to each channel. */
 async function join(node: Worker, channels: number, members: number): Promise<Joined> {
   const parts: Joined[] = [];
-  // Each command may take at most a minute, also on a busy machine.
+  // Splits the joins into several commands, because a command times out after a minute, and the machine may
+  // be busy.
   for (let first = 0; first < channels; first += PART_CHANNELS) {
     const order: JoinOrder = { first, channels: Math.min(PART_CHANNELS, channels - first), members };
     parts.push(await node.ask("join", order) as Joined);

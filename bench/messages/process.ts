@@ -37,7 +37,7 @@ export interface PacedOrder {
   readonly messages: number;
 }
 
-/** How long the last messages may take to arrive after their answers. */
+/** How long the last messages may take to reach the clients after they were reported as delivered. */
 const ARRIVAL_MS_MAX = 10_000;
 
 const [role = "", name = "", order = "{}"] = process.argv.slice(2);

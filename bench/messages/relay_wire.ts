@@ -48,7 +48,10 @@ function encodeFrame(
   return frame;
 }
 
-/** Calls `deliver` for each message of a frame and returns their number. Payloads are views of the frame. */
+/**
+ * Calls `deliver` for each message of a frame and returns the number of messages. Payloads are views of the
+ * frame.
+ */
 export function decodeBatch(
   frame: Uint8Array<ArrayBuffer>,
   deliver: (connection: number, payload: Uint8Array<ArrayBuffer>) => void,

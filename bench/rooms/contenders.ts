@@ -60,8 +60,8 @@ async function startFlotilla({ name, firstUrl }: ServerOptions): Promise<RoomSer
 }
 
 /**
- * A loop that sends to all clients. The first server also sends each text to the other two, which have the
- * same loop. There is no handling of failures.
+ * Starts a minimal server that sends each text to its clients in a loop. The first server also forwards the
+ * text to the other two servers. Failures are not handled.
  */
 async function startBare({ firstUrl }: ServerOptions): Promise<RoomServer> {
   const clients = new Set<ServerEnd>();

@@ -31,11 +31,11 @@ export interface ClientsOrder {
   readonly payloadBytes: number;
 }
 
-/** An order to publish as fast as the messages arrive. */
+/** An order to publish as fast as the clients receive the messages. */
 export interface FullOrder {
   /** How many publications are made in one turn of the event loop. */
   readonly perTurn: number;
-  /** How many turns may be ahead of the clients. */
+  /** How many bursts of `perTurn` publications may be in flight to the clients. */
   readonly window: number;
   readonly ms: number;
 }
@@ -172,7 +172,7 @@ function timeIn({ kept, length }: RawFrame): number {
   return time;
 }
 
-/** Answers the server's part of the handshake and pings. Returns true when the client has joined. */
+/** Answers the handshake and the pings of a Socket.IO server. Returns true when the client has joined. */
 function answerSocketIo({ kept }: RawFrame, socket: RawSocket | undefined): boolean {
   const [engineOpened, ping, message] = ["0", "2", "4"].map((type) => type.charCodeAt(0));
   if (kept[0] === engineOpened) socket?.write(masked("40"));

@@ -11,8 +11,8 @@ export interface RuntimeResult extends Provenance {
   /** The machine's load average (1 minute) before the benchmark started. */
   readonly loadBefore: number;
   /**
-   * All rounds, by the number of publications in a turn and then by contender. Rounds with the same index are
-   * comparable.
+   * All rounds, by the number of publications per turn of the event loop, and then by contender. Rounds with
+   * the same index are comparable.
    */
   readonly rounds: Readonly<Record<string, Readonly<Partial<Record<Contender, readonly Round[]>>>>>;
 }

@@ -23,7 +23,7 @@ export interface Plan {
    * How many publications are made in one turn of the event loop. Each of these numbers is measured separately.
    */
   readonly perTurn: readonly number[];
-  /** How many turns may be ahead of the clients. */
+  /** How many bursts of `perTurn` publications may be in flight to the clients. */
   readonly window: number;
   readonly ms: number;
   readonly pacedTurns: number;
@@ -31,11 +31,11 @@ export interface Plan {
 }
 
 export interface Round {
-  /** How many messages reached a client per second. */
+  /** How many messages all clients together received per second. */
   readonly deliveriesPerSecond: number;
   /** The processor time per delivery in microseconds, of all servers together and of the clients. */
   readonly cpuUs: { readonly servers: number; readonly clients: number };
-  /** Measured at a steady pace. */
+  /** The latency while messages are published at a steady pace. */
   readonly latencyMs: Latency;
 }
 

@@ -28,7 +28,7 @@ export interface ClientOptions {
   readonly sdk: boolean;
   /** The highest speed at which the client reads. 0: unlimited. */
   readonly bytesPerSecond: number;
-  /** Called for each small message that arrives beside the streams. */
+  /** Called for each small message that arrives while the streams are running. */
   readonly small: (payload: Bytes) => void;
 }
 

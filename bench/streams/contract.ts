@@ -17,7 +17,10 @@ export const CHUNK_BYTES = 65_536;
  * such streams, one after another.
  */
 export const MESSAGE_BYTES: number = 8 * 1_048_576;
-/** The size of the small messages that are sent beside streams. The client recognizes them by this length. */
+/**
+ * The size of the small messages that are sent while streams are running. The client recognizes them by this
+ * length.
+ */
 export const SMALL_BYTES = 200;
 
 export interface Source {

@@ -28,13 +28,13 @@ export interface StreamOrder {
   readonly streams: number;
   /** After how many ms to abort the streams. 0: never. */
   readonly stopAfterMs: number;
-  /** The time between two small messages that are sent beside the streams. 0: none are sent. */
+  /** The interval at which small messages are sent while the streams are running. 0: none are sent. */
   readonly messageEveryMs: number;
 }
 
 /** The source's measurements. */
 export interface Streamed {
-  /** The time from the start of the streams to their results. */
+  /** The time from the start of the streams until the source has the results of all of them. */
   readonly ms: number;
   /** How many small messages were sent. */
   readonly messages: number;

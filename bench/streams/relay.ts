@@ -71,7 +71,7 @@ export async function sourceWithRelay(peerUrl: string, connectionIds: readonly s
   };
 }
 
-/** The source's end of the WebSocket for one client. */
+/** The source's WebSocket to the relay. There is one for each client. */
 class RelayedEnd {
   readonly #socket: ClientWebSocket["webSocket"];
   #waits = false;

@@ -27,13 +27,13 @@ export class Attendance {
   readonly #silentMsOf: (nodeId: string) => number;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
-  /** The person and the details of each connection, by connectionId. */
+  /** For each connectionId: the connection's details, and the person to whom it belongs. */
   readonly #places = new Map<string, Place>();
 
   /**
    * `present` are the members that the channel already has. `emit` is not called for them. If a node has gone
-   * down, `silentMsOf` returns how many milliseconds ago this node last heard from it. The connections of
-   * that node have been gone for that long. For all other nodes, `silentMsOf` returns 0.
+   * down, `silentMsOf` returns how many milliseconds ago this node last heard from it. That time counts
+   * towards `leaveDelayMs` for the members on the lost node. For all other nodes, `silentMsOf` returns 0.
    */
   constructor(
     clock: Clock,

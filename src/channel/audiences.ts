@@ -38,7 +38,7 @@ export interface ChannelPresence {
 }
 
 /**
- * Who belongs to which audience. An audience is a channel (`c` and its name) or a user (`u` and the userId).
+ * Who belongs to which audience. An audience is a channel (key: `c` + name) or a user (key: `u` + userId).
  *
  * Two tables are replicated to all nodes. One says which nodes have connections or listeners in an audience.
  * The other lists the members of the channels with the option `presence`.
@@ -56,13 +56,13 @@ export class Audiences {
   /** The incarnations of the nodes that this node can no longer reach, by nodeId. */
   readonly #unreachable = new Map<string, string>();
   /**
-   * Called when a node can be reached again that was only unreachable and did not restart. Both nodes have missed
-   * what the other one has published in the meantime.
+   * Called when an unreachable node is back without having restarted. That node and this one have missed each
+   * other's publications in the meantime.
    */
   onReunion: () => void = () => {};
   #lastNumber = 0;
 
-  /** Registers its services with the links, which must not have started. */
+  /** Must be called before the links start, because it registers services with them. */
   constructor({ links, clock, random, logger, options }: AudiencesContext) {
     this.#clock = clock;
     this.#options = options;
@@ -104,7 +104,9 @@ export class Audiences {
     return this.#subscriptionClaims.verify() + this.#memberClaims.verify();
   }
 
-  /** How many times this node's copy of a peer's part of the tables was wrong and had to be replaced. */
+  /**
+   * How many times this node had to replace its copy of a peer's table entries, because the copy was wrong.
+   */
   get repairs(): number {
     return this.#replication.stats.repairs + this.#memberReplication.stats.repairs;
   }
@@ -219,9 +221,9 @@ export class Audiences {
   }
 
   /**
-   * Resolves when all connected nodes send the audience's publications to this node. This includes suspect nodes,
-   * because they may still be publishing. With presence, also waits until the nodes that are not suspect know the
-   * members.
+   * Resolves when all connected nodes know that they must send the audience's publications to this node.
+   * Waits even for nodes that are suspected to be down, because they may still be publishing. With presence,
+   * also waits until the members are replicated, but not to the suspected nodes.
    */
   async confirmed(audience: string): Promise<void> {
     const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;

@@ -88,10 +88,10 @@ export class Channels {
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
   /** The SDK clients that get a `missed` frame as soon as their outbox has room. */
   readonly #lagging = new Set<Outbox>();
-  /** Set from the start of this node until it has met the other nodes. */
+  /** Resolves when this node has met the other nodes after its start. Undefined from then on. */
   #joining: Promise<void> | undefined;
 
-  /** Registers its services with the links, which must not have started. */
+  /** Must be called before the links start, because it registers services with them. */
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
@@ -372,7 +372,8 @@ export class Channels {
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
     const { deliveryTimeoutMs, peerTimeoutMs } = this.#context.options;
-    // The node with the connection may have to wait until a silent node is down.
+    // The owner of the connection waits until all nodes confirm the subscription. A silent node delays that
+    // by up to `peerTimeoutMs`.
     const timeoutMs = Math.min(peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
     await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) }, { timeoutMs });
   }
@@ -400,8 +401,8 @@ export class Channels {
     let denied: number | undefined;
     for (;;) {
       const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
-      // If the owner has answered that the connection is gone, asks again only if there is a later
-      // registration. Without this condition, the loop might never end.
+      // After a `not-found` from the owner, retries only if the connection has been registered again.
+      // Retrying with the same route could loop forever.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);

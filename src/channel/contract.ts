@@ -58,7 +58,9 @@ export interface MemberOptions {
   readonly info?: unknown;
 }
 
-/** A name to which connections and servers subscribe. All of them get what is published there. */
+/**
+ * A named channel. Connections and servers that subscribe to it get every message that is published in it.
+ */
 export interface Channel {
   readonly name: string;
   /**
@@ -82,9 +84,10 @@ export interface Channel {
    * connection was not subscribed.
    *
    * This affects only the socket that this node knows of. A client that is reconnecting or moving to another
-   * node may not learn of the removal, and be subscribed on its new socket, although the result is true. To keep
-   * a client out, first make `authorize` refuse it, and leave the channel out of its identity. If the client's
-   * new node has already subscribed it, and this node has not heard of the move yet, only a later call removes it.
+   * node may miss the removal. It can then be subscribed on its new socket, even if this call resolved with
+   * true. To keep a client out, first make `authorize` refuse it, and leave the channel out of its identity.
+   * If the client's new node has already subscribed it, and this node has not heard of the move yet, only a
+   * later call removes it.
    */
   remove(connectionId: string): Promise<boolean>;
   /**
@@ -114,7 +117,10 @@ export interface User {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /** Resolves with the connections of the user. Leaves out nodes that do not answer in time. */
   connections(): Promise<Member[]>;
-  /** Closes all connections of the user. Resolves with their number. `code` is 1000 by default. */
+  /**
+   * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
+   * default.
+   */
   close(code?: number, reason?: string): Promise<number>;
 }
 

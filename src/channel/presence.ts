@@ -6,7 +6,7 @@ import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import type { Subscription } from "./subscriptions.ts";
 
-/** Separates the name of a channel from a connectionId, which cannot contain this character. */
+/** Separates the channel name from the connectionId in the id of a claim. No connectionId contains it. */
 const SEPARATOR = "\0";
 /**
  * The value of a member's claim after the member was removed on purpose. The claim itself is withdrawn right
@@ -57,7 +57,7 @@ export class Presence {
     claims.onChange((id) => this.#changed(id));
   }
 
-  /** Announces one of this node's connections as a member, or its new `info`. */
+  /** Announces one of this node's connections as a member, or updates the member's `info`. */
   put(channel: string, { connectionId, userId, joinedAt, info }: Subscription): void {
     const value = `[${JSON.stringify(userId)},${joinedAt},${info}]`;
     this.#claims.put(channel + SEPARATOR + connectionId, ++this.#lastHandle, value);
@@ -137,8 +137,8 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // The client has moved to another node, and its old node did not know that when it removed the client. The old
-    // node withdraws its claim right afterwards. Then the claim of the new node counts again.
+    // Ignores `LEFT` if another node also claims the member. The old node has then removed a client that had
+    // already moved. It is about to withdraw its claim, and then the new node's claim wins again.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);
@@ -161,7 +161,10 @@ export class Presence {
   }
 }
 
-/** The ids of a channel with few members are in an array, because a Set takes several times as much memory. */
+/**
+ * The ids of a channel's members. Small channels use an array, because a Set takes several times as much
+ * memory.
+ */
 type Ids = readonly string[] | Set<string>;
 
 const ARRAY_LENGTH_MAX = 8;
@@ -169,7 +172,7 @@ const ARRAY_LENGTH_MAX = 8;
 function withId(ids: Ids = [], id: string): Ids {
   if (ids instanceof Set) return ids.add(id);
   if (ids.includes(id)) return ids;
-  // An array that grows by `push()` would reserve memory for more members.
+  // Uses `concat()`, because `push()` would allocate spare capacity.
   return ids.length < ARRAY_LENGTH_MAX ? ids.concat(id) : new Set(ids).add(id);
 }
 

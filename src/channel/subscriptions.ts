@@ -26,13 +26,16 @@ interface Audience {
   readonly subscriptions: Map<Outbox, Subscription>;
   /** How many listeners of this process belong to the audience. */
   listeners: number;
-  /** A peer that has applied this node's changes up to this number knows the claim on the audience. */
+  /**
+   * The number of the change with which this node claimed the audience. A peer that has applied this change
+   * knows the claim.
+   */
   readonly change: number;
 }
 
 /**
- * Which connections of this node belong to which audience. Through the replicated `claims`, all nodes know in
- * which audiences this node has connections or listeners.
+ * Tracks which connections of this node belong to which audience (a channel or a user). The replicated table
+ * `claims` tells all nodes in which audiences this node has connections or listeners.
  */
 export class Subscriptions {
   readonly #claims: Claims;
@@ -62,7 +65,10 @@ export class Subscriptions {
     return this.#audiences.get(name)?.subscriptions.size ?? 0;
   }
 
-  /** Returns `Audience.change`, or 0 if nobody on this node belongs to the audience. */
+  /**
+   * Returns the number of the change with which this node claimed the audience, or 0 if nobody on this node
+   * belongs to the audience.
+   */
   changeOf(name: string): number {
     return this.#audiences.get(name)?.change ?? 0;
   }

@@ -15,11 +15,14 @@ import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 
 /**
- * The shortest pause before the client subscribes again if the server could not decide whether it may. The longest
- * one is twice as long. The pauses are random, so that not all clients ask at the same moment.
+ * If the server could not decide whether to allow a subscription, the client retries after one to two times
+ * this many milliseconds. The pause is random, so that not all clients retry at once.
  */
 const PAUSE_MS = 2_000;
-/** Longer than the 10 s for which a node waits for `authorize`, so that the refusal arrives in time. */
+/**
+ * A node refuses a subscription if `authorize` takes more than 10 s. This timeout is longer, so that the
+ * client gets that refusal.
+ */
 const SUBSCRIBE_TIMEOUT_MS = 15_000;
 
 /** The promise that `subscribe()` returns, and the functions that settle it. */
@@ -69,7 +72,7 @@ export class Channel implements ClientChannel {
   #inFlight = 0;
   /** The number of the latest request to subscribe. */
   #lastNumber = 0;
-  /** Runs until the client subscribes again after a failure of the server. */
+  /** The timer that retries the subscription after a server failure. */
   #pause: Timer | undefined;
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
@@ -95,8 +98,8 @@ export class Channel implements ClientChannel {
 
   async unsubscribe(): Promise<void> {
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
-    // A server may have subscribed the client, so this client does not know whether it is subscribed. Without a
-    // connection, there is no subscription that could be ended.
+    // Asks the node even if `subscribe()` was never called, because a server may have subscribed the client.
+    // If there is no connection, there is no subscription to end either.
     await this.#leave();
   }
 
@@ -110,8 +113,9 @@ export class Channel implements ClientChannel {
   }
 
   async members(): Promise<Member[]> {
-    // Events that follow the reply may be emitted before this function continues, so it applies them to the list.
-    // The map has the latest event of each person: the member for `join`, and null for `leave`.
+    // A `join` or `leave` that is newer than the node's list may be emitted before the `await` below resumes.
+    // So the events are collected and applied to the list. The map has the latest event of each person: the
+    // member for `join`, and null for `leave`.
     const changes = new Map<string, Member | null>();
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
@@ -139,8 +143,8 @@ export class Channel implements ClientChannel {
   }
 
   /**
-   * Must be called for each new connection: subscribes there if the application wants that. `isNew`: whether the
-   * connection was not subscribed before.
+   * Subscribes on the current connection if the application wants the subscription. Must be called for each
+   * new connection. `isNew` is false if the call only updates an existing subscription.
    */
   async enter(isNew = true): Promise<void> {
     const wanted = this.#wanted;
@@ -192,7 +196,7 @@ export class Channel implements ClientChannel {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
     else {
-      // A request in flight may reach the node after the removal, and subscribe the client again.
+      // A request to subscribe that is still in flight may undo the removal, so the client also unsubscribes.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
     }

@@ -27,10 +27,7 @@ import type { ServerConnection } from "./server_connection.ts";
  * the application can add its listeners first.
  */
 const SUBSCRIBE_MS = 1;
-/**
- * After a connection that lasted this many milliseconds, the client begins with a short pause again before it
- * reconnects.
- */
+/** A connection that has lasted this many milliseconds resets the reconnect backoff. */
 const STABLE_MS = 5_000;
 /** The client stops reconnecting after these errors, because a new attempt would fail in the same way. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["unauthorized", "unsupported", "malformed", "invalid-option"]);
@@ -359,8 +356,8 @@ export class Client implements FlotillaClient {
       // new ones.
       const hasExpired = closeOf(thrown)?.reason === EXPIRED && this.#settings.query !== undefined;
       if (FINAL.has(code) && !hasExpired) {
-        // Only `unauthorized` comes from the node, as the close code 4001. This client itself has detected
-        // all other errors in `FINAL`.
+        // Of the errors in `FINAL`, only `unauthorized` has a close code from the node (4001). The client
+        // detects the other errors itself, and reports them as a protocol error.
         const closeCode = code === "unauthorized" ? CLOSE.unauthorized : CLOSE.protocolError;
         return this.#end({ code: closeCode, reason: reasonOf(thrown) });
       }

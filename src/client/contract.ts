@@ -51,7 +51,7 @@ export interface ConnectOptions {
   /** How long a node may take to accept the client, in milliseconds. Default 10,000. */
   readonly connectTimeoutMs?: number | undefined;
   /**
-   * Called for the first and every later connection, before `connect()` resolves. Messages that this function
+   * Called for each new connection, the first time before `connect()` resolves. Messages that this function
    * sends through `connection` arrive before all others, for example to join a room again. All other messages
    * wait until the promise of this function resolves. If the function throws, or takes longer than
    * `connectTimeoutMs`, the attempt to connect fails.
@@ -124,7 +124,7 @@ export interface ClientClose {
   readonly redirect?: string;
 }
 
-/** The events of a client. Subscribe directly after `await connect(…)`, before any other `await`. */
+/** The events of a client. Add your listeners directly after `await connect(…)`, before any other `await`. */
 export interface ClientEvents {
   /**
    * A message. A binary message is a view of a larger buffer. If you read its `buffer`, start at its
@@ -229,7 +229,7 @@ export interface FlotillaClient extends AsyncDisposable {
   close(code?: number, reason?: string): void;
 }
 
-/** A name to which clients and servers subscribe. All of them get what is published there. */
+/** A named channel. Clients and servers that subscribe to it get every message that is published in it. */
 export interface ClientChannel {
   readonly name: string;
   /**
@@ -254,11 +254,10 @@ export interface ClientChannel {
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**
-   * Called when the client has subscribed, the first time and after each reconnect. Also called when the client
-   * was connected all the time and may have missed publications, because two servers could not reach each other,
-   * or has missed a `join` or `leave`, because too much data was waiting for the client.
-   * So this is the moment to load what the channel has shown so far. `recovered` is always false in this version:
-   * nobody sends the client what it has missed.
+   * Called when the client has subscribed, the first time and after each reconnect. Use it to load the
+   * channel's history and members. Also called when a connected client may have missed something:
+   * publications while two servers could not reach each other, or a `join` or `leave` while too much data was
+   * waiting for the client. `recovered` is always false in this version: missed messages are not replayed.
    */
   on(event: "subscribed", listener: (event: { readonly recovered: boolean }) => void): Unsubscribe;
   /**

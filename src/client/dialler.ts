@@ -50,7 +50,7 @@ export class Dialler {
     return this.#homes.some(isReachable);
   }
 
-  /** Counts redirects from zero again. Must be called when a connection has lasted for a while. */
+  /** Resets the count of redirects. Must be called when a connection has lasted for a while. */
   stable(): void {
     this.#redirects = 0;
   }
@@ -79,8 +79,8 @@ export class Dialler {
 
   /**
    * Returns `url` with the credentials that the other node expects after a redirect. These are the parameters
-   * of `home` (a URL that `connect()` was given) and of the `query` option. If a parameter has several
-   * values, the one from `query` is used, or else the one from `url`.
+   * of `home` (a URL that `connect()` was given) and of the `query` option. For parameters with the same
+   * name, `query` overrides `url`, and `url` overrides `home`.
    */
   async #withQuery(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;
@@ -94,8 +94,8 @@ export class Dialler {
 }
 
 /**
- * Returns `given` as a URL. Throws `invalid-option` if it is not a `ws:` or `wss:` URL. The error message
- * contains the text `shown` instead of the URL.
+ * Returns `given` as a URL. Throws `invalid-option` if it is not a `ws:` or `wss:` URL. `shown` is how the
+ * error message refers to the URL.
  */
 export function requireSocketUrl(given: string | URL, shown: string): URL {
   const url = socketUrl(given);

@@ -9,13 +9,13 @@ import type { ClientSettings, IncomingProgress, IncomingStream } from "./contrac
 /**
  * A credit tells the node how much the reader has taken. It is sent at once when the reader has taken this
  * many bytes since the last credit. That is an eighth of the usual window, so the credit usually reaches the
- * sender before the window is used up. A credit for fewer bytes is sent when the reader has taken everything
- * that arrived, because a sender with a smaller window may be waiting for that credit.
+ * sender before the window is used up. A sender with a small window may stall before it has sent this many
+ * bytes. So a credit is also sent when the reader has taken everything that arrived.
  */
 const CREDIT_BYTES = 131_072;
 /**
- * A credit is also sent at once after this many chunks, because each chunk takes a little more of the window
- * than its bytes.
+ * A credit is also sent at once after this many chunks, because each chunk has an overhead that counts
+ * against the sender's window.
  */
 const CREDIT_CHUNKS = 1_024;
 /**
@@ -25,11 +25,11 @@ const CREDIT_CHUNKS = 1_024;
 const CREDIT_MS = 1_000;
 
 /**
- * Credits for fewer than `CREDIT_BYTES` are usually sent at once, but only this many in each slot of 100 ms.
- * Later credits of the slot wait 4 ms and are merged. Without this limit, a fast reader in a browser or on
- * Bun would send a credit for every chunk, because these runtimes handle each message in a separate turn of
- * the event loop. The first credits of each slot are sent without a timer, because browsers delay the timers
- * of background pages by up to a minute.
+ * How many small credits (below `CREDIT_BYTES`) are sent without delay in each time slot of 100 ms. Later
+ * credits of the slot wait 4 ms and are merged. Without this limit, a fast reader in a browser or on Bun
+ * would send a credit for every chunk, because these runtimes handle each message in a separate turn of the
+ * event loop. The first credits of each slot are sent without a timer, because browsers delay the timers of
+ * background pages by up to a minute.
  */
 const PROMPT_CREDITS_MAX = 32;
 const PROMPT_SLOT_MS = 100;

@@ -9,9 +9,9 @@ import { ServerConnection } from "./server_connection.ts";
 
 /**
  * Opens a WebSocket to `url` and waits for the node's hello. The caller has to start the returned connection.
- * `complete` must resolve with the same URL, but with its whole query. The application may need some time to
- * provide the query. Rejects with the same errors as `connect()`, and then leaves no socket open. Error
- * messages show `url` without its query, because the query may contain credentials.
+ * `complete` must resolve with `url` plus all query parameters. It is a promise because the application's
+ * `query` function may be asynchronous. Rejects with the same errors as `connect()`, and then leaves no
+ * socket open. Error messages show `url` without its query, because the query may contain credentials.
  */
 export function openConnection(
   url: URL,

@@ -1,7 +1,7 @@
 import { utf8 } from "../lib/bytes.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
-/** Each message counts as its length plus this many bytes. */
+/** Each message counts against the queue's limit with its length plus this many bytes. */
 const MESSAGE_OVERHEAD_BYTES = 64;
 
 /** Sends one message. Returns false, and sends nothing, if the connection is not open. */

@@ -44,13 +44,16 @@ export class ServerConnection implements StreamFeedback {
   readonly connectionId: string;
   readonly nodeId: string;
   readonly url: URL;
-  /** Called for each reply of the node, also before `start()`. */
+  /** Called for each reply of the node, even if `start()` has not been called. */
   replied: (number: number, data: ReplyData) => void = () => {};
   /** Returns whether requests that were sent on this connection have no reply yet. */
   isAwaited: () => boolean = () => false;
-  /** Called when the connection has ended, also before `start()`. */
+  /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
-  /** Whether `onConnect` has finished. From then on, replies do not overtake events that are held back. */
+  /**
+   * Whether `onConnect` has finished. From then on, a reply waits behind any events that are held back until
+   * `start()`.
+   */
   inUse = false;
   readonly #messageBytesMax: number;
   readonly #socket: Socket;

@@ -4,9 +4,8 @@ import { CLIENT_PING_SHARE } from "../lib/heartbeat.ts";
 import type { Socket } from "../lib/socket.ts";
 
 /**
- * How many times the client looks for an answer to its ping before it gives up the connection. One look is
- * not enough: when a machine or browser tab wakes up, its timers may fire before the data that have arrived
- * are read.
+ * How many times the client checks for the answer to its ping before it drops the connection. One check is
+ * not enough: when a machine or browser tab wakes up, timers may fire before the received data are read.
  */
 const LOOKS = 2;
 /** The lowest speed at which a long message may arrive, in bytes per millisecond: 256 kbit/s. */

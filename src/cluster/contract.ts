@@ -34,7 +34,7 @@ export type {
 
 /** The events of one node. If a listener throws, the error is only logged. */
 export interface ClusterEvents extends RaftEvents {
-  /** Another node is connected to this one. */
+  /** Another node has connected to this one. */
   nodeup: { nodeId: string; incarnation: string };
   /**
    * Another node has left or cannot be reached. This node has already removed the other node's connections
@@ -200,8 +200,8 @@ export interface Cluster {
   readonly running: boolean;
   /**
    * Whether this node takes clients and knows the connections of the nodes that were running before it. It
-   * waits up to 5 s for these nodes. Until then, messages to unknown connections wait instead of ending with
-   * `not-found`. `GET /readyz` tells load balancers the same.
+   * waits up to 5 s for these nodes. While this node is waiting, messages to unknown connections wait instead
+   * of ending with `not-found`. `GET /readyz` tells load balancers the same.
    */
   readonly ready: boolean;
   /** Starts this node. Does not wait for other nodes: see `ready`. */
@@ -418,7 +418,7 @@ export interface Cluster {
    *
    * If there is no leader because the witness does not vote, you can remove the witness. The remaining nodes
    * then elect a leader and continue with the log entries that they have. Entries that only an absent node
-   * has are lost, so first make sure that there are none.
+   * has are lost, so first make sure that no such entries exist.
    */
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
   /** The cluster as this node sees it. */

@@ -183,9 +183,9 @@ export class Drain {
   // --- Batches ---
 
   /**
-   * Returns the next clients to move. Leaves out clients that have a stream or an open request right now. Some
-   * clients always have open requests. They are moved shortly before the deadline, so that they still get the
-   * last replies.
+   * Returns the next clients to move. Leaves out clients that have a stream or an open request right now.
+   * Shortly before the deadline, includes clients with open requests, because some clients always have one.
+   * That leaves time for their last replies.
    */
   #nextBatch(): LocalConnection[] {
     const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
@@ -275,9 +275,9 @@ export class Drain {
 
   /**
    * A client without an id of its own gets a new one on the next node, so this node cannot see the client
-   * arrive there. This estimates how many of these clients have moved, from the number of connections that
-   * the other nodes have gained. If the nodes share a public URL, a load balancer chooses the node of each
-   * client. So a node may gain more clients than were sent to it.
+   * arrive there. This method estimates how many of these clients have moved, from the number of connections
+   * that the other nodes have gained. If the nodes share a public URL, a load balancer chooses the node of
+   * each client. So a node may gain more clients than were sent to it.
    */
   #countAnonymous(): void {
     for (const [nodeId, before] of this.#counted) {
@@ -297,7 +297,7 @@ export class Drain {
   }
 
   /**
-   * Waits until no more clients arrive on other nodes. If this node stops, also waits until its streams have
+   * Waits until no more clients arrive on other nodes. During a shutdown, also waits until its streams have
    * ended, its SDK clients have sent their last messages, and the messages of all clients are handled.
    */
   async #awaitOthers(): Promise<void> {

@@ -7,9 +7,9 @@ export const BATCH_SIZE_MAX = 10_000;
  * wait for all clients, because some may never reconnect.
  */
 export const ARRIVED_SHARE = 0.9;
-/** How long to wait at most for a batch to arrive, in milliseconds. */
+/** How long to wait at most for the clients of a batch to arrive on other nodes, in milliseconds. */
 export const BATCH_MS_MAX = 2_000;
-/** If a batch arrived within this time, the next batch is larger. */
+/** If the clients of a batch arrived on other nodes within this time, the next batch is larger. */
 const FAST_MS = 500;
 /**
  * If a batch took at least this time to arrive, the next batch is smaller, because the other nodes are

@@ -4,7 +4,7 @@ import { ClusterManager, type ClusterParts } from "./manager.ts";
 
 /** How long a guest waits for the first answer of any node, in milliseconds. */
 const FIRST_NODE_MS_MAX = 5_000;
-/** When the first node has answered, a guest waits this many milliseconds for the other nodes. */
+/** After the first node has answered, a guest waits at most this many milliseconds for the other nodes. */
 const OTHER_NODES_MS_MAX = 1_000;
 const POLL_MS = 5;
 

@@ -6,7 +6,7 @@ import type { Directory } from "../directory/directory.ts";
 /** How many connections `stale()` checks in one call. This blocks the event loop for about 20 ms. */
 const CHECKED_PER_CALL = 16_384;
 
-/** A connection that is registered with a socket it no longer has. */
+/** A connection whose registered socket has closed or has been replaced. */
 export interface StaleConnection {
   readonly connection: LocalConnection;
   /** The socket that the connection has now. Undefined if it has none. */
@@ -52,8 +52,8 @@ export class ConnectionHealth {
   }
 
   /**
-   * Whether the socket has closed. If a socket is still in its closing handshake at the next pass, it counts
-   * as closed, too.
+   * Whether the socket has closed. A socket that two health checks find in its closing handshake counts as
+   * closed, too.
    */
   #hasEnded(outbox: Outbox): boolean {
     if (outbox.open || outbox.departing) return false;

@@ -32,7 +32,9 @@ export class Joining {
     this.#clock = clock;
   }
 
-  /** Resolves when the node has joined, has waited long enough, or stops. See `Joined`. */
+  /**
+   * Resolves when this node has met the other nodes, has given up waiting for them, or stops. See `Joined`.
+   */
   wait(action: string, { timeoutMs, signal }: DeliverOptions = {}): Promise<number | undefined> {
     if (this.#isDone) return Promise.resolve(timeoutMs);
     const start = this.#clock.now();

@@ -48,8 +48,9 @@ import { Redirects } from "./redirects.ts";
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 
 /**
- * The number under which the manager registers with the links. The manager sends no messages with it. It only
- * registers to learn when sessions begin and end. The links inform all other services before the manager.
+ * The number under which the manager registers with the links. The manager sends no messages: it only needs
+ * to learn when sessions with other nodes begin and end. The links notify the manager last, after all other
+ * services.
  */
 const MANAGER_PORT = 4;
 
@@ -405,10 +406,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return this.#parts.outboxes.memory.makeRoomForClient();
   }
 
-  /**
-   * Answers a ping of an SDK client, or handles its reply to a request or its report about a stream. Throws
-   * `malformed`.
-   */
+  /** Handles a frame from an SDK client: a ping, a reply, or feedback about a stream. Throws `malformed`. */
   clientFrame(connectionId: string, frame: Bytes): void {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox === undefined) return;
@@ -425,10 +423,12 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    // With `await frame`, the promise would keep the long reply in memory during the whole loop.
+    // Uses `then()`, because `await frame` would keep a long reply in memory even after the loop has replaced
+    // it.
     return frame.then(async (reply) => {
       while (!outbox.sendReply(reply)) {
-        // Replaces a long reply with an error, because long replies that wait could fill the memory.
+        // The outbox is full. Replaces a long reply with a short error, so that waiting replies cannot fill
+        // the memory.
         reply = withoutData(reply);
         await new Promise<void>((resolve) => outbox.whenWritable(resolve));
       }
@@ -554,8 +554,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Makes the router report undelivered messages. Called only if there is a listener or a logger, because
-   * there may be many reports.
+   * Makes the router report undelivered messages. Reports can be frequent, so they stay off unless a listener
+   * or a logger receives them.
    */
   #reportUndelivered(): void {
     const { router, options: { logger } } = this.#parts;
@@ -684,7 +684,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 }
 
-/** Checks at run time what the compiler does not check for applications in JavaScript. */
+/** Validates the arguments of `registerConnection()`, because JavaScript callers have no type checks. */
 function checkRegistration(connectionId: string, details: unknown, sink: Partial<ConnectionSink>): void {
   const problem = typeof details !== "object" || details === null
     ? `the details are an object such as { endpoint: "/chat" }, not ${shown(details)}`

@@ -62,13 +62,13 @@ export interface ClusterOptions {
   readonly nodePort?: number | undefined;
   /**
    * Where other nodes reach this node, if not at `ws://nodeAddress:nodePort`: for example `wss://host:port`
-   * behind a proxy that ends TLS. This node sends the URL to the other nodes.
+   * behind a proxy that terminates TLS. This node sends the URL to the other nodes.
    */
   readonly nodeUrl?: string | undefined;
   /**
-   * The certificate of this node for connections to other nodes. This node shows it when it connects to a
-   * `wss://` address, and at its `clusterPort` (see `serve`). With `caFile`, nodes accept only certificates of
-   * that authority (mutual TLS). Default: none.
+   * The certificate of this node for connections to other nodes. This node presents it when it connects to a
+   * `wss://` address, and at its `clusterPort` (see `serve`). With `caFile`, nodes accept only certificates
+   * of that authority (mutual TLS). Default: none.
    */
   readonly nodeTls?: TlsFiles | undefined;
   /**
@@ -165,8 +165,8 @@ export interface ClusterOptions {
    * What happens to a new message when a client reads too slowly and `outboxBytesMax` is reached. `close`:
    * the client's socket is closed. `drop`: the message is not sent, and its outcome is `backpressure`.
    * `wait`: the message waits until the client has read enough, or until its deadline. Publications and
-   * broadcasts never wait for one client: `drop` and `wait` both drop them, and count the node as `unknown`.
-   * Default `close`.
+   * broadcasts never wait for one client: with `drop` and `wait`, the slow client misses them, and their
+   * result counts the client's node in `unknown`. Default `close`.
    */
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**
@@ -175,8 +175,8 @@ export interface ClusterOptions {
    */
   readonly unknownConnection?: DirectoryOptions["unknownConnection"] | undefined;
   /**
-   * How far the clocks of two nodes may differ, in milliseconds. Up to this limit, the latest connection with
-   * an id always replaces the earlier ones. Default 86,400,000 (a day).
+   * How far the clocks of two nodes may differ, in milliseconds. Up to this limit, a newer connection always
+   * replaces an older one with the same id. Default 86,400,000 (a day).
    */
   readonly clockSkewMaxMs?: number | undefined;
   /**
@@ -222,7 +222,10 @@ export interface ClusterOptions {
    * 5,000.
    */
   readonly proposalTimeoutMs?: number | undefined;
-  /** When a voter has been down for this many milliseconds, another member gets its vote. Default 60,000. */
+  /**
+   * When a voter has been down for this many milliseconds, another member becomes a voter in its place.
+   * Default 60,000.
+   */
   readonly voterReplaceAfterMs?: number | undefined;
   /**
    * Gives a cluster of two nodes a third vote. The value is the nodeId of a third node, or the URL of a Redis

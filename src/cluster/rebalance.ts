@@ -7,12 +7,15 @@ import { Spread } from "./spread.ts";
 
 const STEP_MS = 1_000;
 /**
- * A node gives up clients only if it has more than this many times the average number of clients. It must
- * also have at least `SURPLUS_MIN` clients more than the average.
+ * A node moves clients away only if its number of clients is above `SHARE_MAX` times the average, and at
+ * least `SURPLUS_MIN` above the average.
  */
 const SHARE_MAX = 1.1;
 const SURPLUS_MIN = 5;
-/** In each step, a node gives up this part of its surplus, so most of it is gone after some minutes. */
+/**
+ * The fraction of its surplus clients that a node moves in each step. Most of the surplus is gone after a few
+ * minutes.
+ */
 const STEP_SHARE = 1 / 60;
 const STEP_CLIENTS_MAX = 100;
 /**
@@ -28,22 +31,22 @@ export interface RebalanceParts
 }
 
 /**
- * Moves some of this node's clients to other nodes after another node has begun to take clients, because it
- * has just started or has ended its drain.
+ * Moves some of this node's clients to other nodes. A rebalancing begins when another node becomes available
+ * to clients: that node has just started, or has stopped draining.
  *
- * After such an event, this node considers each client that it had at that time, and each only once. So no
- * client is moved in circles, even if a load balancer always leads it back to this node.
+ * A rebalancing considers only the clients that were connected when it began, and each of them once. So no
+ * client is moved in circles, even if a load balancer always sends it back to this node.
  */
 export class Rebalance {
   readonly #parts: RebalanceParts;
   readonly #spread = new Spread();
   /**
-   * Yields the clients that this node has not considered yet, oldest first. The last ones may have connected
-   * after the other node began to take clients.
+   * Yields the clients that this node has not considered yet, oldest first. Also yields clients that
+   * connected after the rebalancing began; `#move()` stops at the first of them.
    */
   #clients: Iterator<LocalConnection> = [].values();
   /**
-   * The handle of this node's latest client at the time of the event. Handles increase, so clients with
+   * The handle of this node's newest client when the rebalancing began. Handles increase, so clients with
    * higher handles have connected later.
    */
   #lastHandle = 0;

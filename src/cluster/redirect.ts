@@ -44,11 +44,12 @@ export function closeReason(
 }
 
 /**
- * Returns `redirect` with the query of the client's request, because the query may contain a credential.
+ * Copies the query of the client's request to `redirect`, because the query may contain a credential that the
+ * client needs on the next node.
  *
- * Returns undefined if this could reveal the credential. It is safe if `redirect` is encrypted, or if the
- * client has already sent the credential unencrypted, to this node's own `ws:` URL. A client that has used
- * another URL may have come through a proxy with TLS, so its credential may still be secret.
+ * Returns undefined if following the redirect could expose the credential. A `wss:` redirect is always safe.
+ * A `ws:` redirect is safe only if the client connected to this node's own `ws:` URL, and so has already sent
+ * the credential unencrypted. A client that used another URL may have come through a TLS proxy.
  */
 function withQuery(redirect: string, { host, search }: URL, ownUrl: string | null): string | undefined {
   const wasUnencrypted = ownUrl !== null && new URL(ownUrl).origin === `ws://${host}`;

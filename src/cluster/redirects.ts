@@ -11,8 +11,8 @@ import { closeReason, isRedirect, redirectUrl } from "./redirect.ts";
 
 /**
  * How long an SDK client may take to close its socket after it was sent a goodbye, the frame that tells it to
- * connect to another node. If its earlier messages are still arriving by then, or its requests have no reply,
- * the node waits this long again.
+ * connect to another node. The wait is repeated if the client's messages are still arriving, or if a request
+ * still awaits its reply.
  */
 const DEPART_MS_MAX = 5_000;
 /**
@@ -35,7 +35,7 @@ interface Departing {
   readonly messagesIn: number | undefined;
 }
 
-/** Sends single clients of this node to other nodes. */
+/** Redirects individual clients of this node to other nodes. */
 export class Redirects {
   readonly #clock: Clock;
   readonly #statuses: Pick<NodeStatuses, "own">;
@@ -64,7 +64,8 @@ export class Redirects {
   }
 
   /**
-   * Whether `send()` can tell the client of `sink` to connect to `url`. Otherwise it only closes the socket.
+   * Whether `send()` can tell the client of `sink` to connect to `url`. If not, `send()` only closes the
+   * socket.
    */
   canSend(sink: ConnectionSink, url: string | undefined): boolean {
     if (sink.envelope !== undefined) return url !== undefined;
@@ -72,8 +73,8 @@ export class Redirects {
   }
 
   /**
-   * Tells a client to connect to `url`. Closes it without a redirect if `url` is undefined. An SDK client that
-   * is still sending messages may finish until `deadline`, in `Clock.now()` milliseconds.
+   * Tells a client to connect to `url`. If `url` is undefined, disconnects the client without a redirect. An
+   * SDK client may keep sending messages until `deadline`, in `Clock.now()` milliseconds.
    */
   send(
     { outbox }: LocalConnection,

@@ -13,7 +13,8 @@ interface Turn {
 
 /**
  * Distributes clients over all nodes that can take them. The higher a node's score, the more clients it gets.
- * The clients of each node are spread evenly over time (smooth weighted round robin, as in nginx).
+ * The nodes take turns, so that no node gets its whole share at once (smooth weighted round robin, as in
+ * nginx).
  */
 export class Spread {
   #targets: Turn[] = [];

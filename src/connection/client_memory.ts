@@ -37,8 +37,8 @@ export interface Consumer {
 }
 
 /**
- * A round lasts until the client has taken all data that were waiting when the round began. So a client also
- * counts as slow if it keeps taking data, but too little at a time.
+ * A round measures how long a client needs to read its backlog: the data that were waiting when the round
+ * began. So a client that keeps reading, but too little at a time, also counts as slow.
  */
 interface Round {
   readonly since: number;
@@ -59,7 +59,7 @@ export class ClientMemory extends ByteBudget {
   readonly sparedBytes: number;
   readonly #clock: Pick<Clock, "now">;
   /**
-   * The current round of each consumer. The oldest round comes first, so the first consumer is the slowest.
+   * The current `Round` of each consumer. The oldest round comes first, so the first consumer is the slowest.
    */
   readonly #rounds = new Map<Consumer, Round>();
 
@@ -81,7 +81,7 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Whether another client may connect. This needs more free memory than new data do, so a node refuses new
+   * Whether another client may connect. A new client requires a reserve of free memory, so a node refuses new
    * clients before it refuses data for connected clients.
    */
   makeRoomForClient(): boolean {

@@ -7,7 +7,7 @@ import { MESSAGE_BYTES_MAX_DEFAULT } from "../lib/limits.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
 import type { ConnectionSink } from "./sink.ts";
 
-/** The outcome of one `send()`. `Outcome` in `lib/outcome.ts` has these outcomes and more. */
+/** The outcome of one `send()`. A subset of `Outcome` in `lib/outcome.ts`. */
 export type SendOutcome =
   /** The socket has passed the whole message to the kernel. */
   | "delivered"
@@ -103,7 +103,7 @@ interface Entry {
 interface Burst {
   readonly from: number;
   to: number;
-  /** Whether the event loop is still in that turn. */
+  /** Whether the event loop is still in the turn in which this burst began. */
   current: boolean;
 }
 
@@ -131,13 +131,14 @@ export class Outbox implements Consumer {
   #handedBytes = 0;
   #queuedBytes = 0;
   /**
-   * How much memory the queued messages take, and how much all messages of this outbox have taken so far.
+   * `#heldBytes` is the memory that the queued messages take now. `#totalHeldBytes` also includes all earlier
+   * messages, so it never decreases.
    */
   #heldBytes = 0;
   #totalHeldBytes = 0;
   /**
-   * `#memory.progressed()` must be called again when this many of the `#totalHeldBytes` have been freed. 0 if
-   * no call is needed.
+   * When the total of freed bytes (`#totalHeldBytes - #heldBytes`) reaches this value, `#memory.progressed()`
+   * must be called again. 0 if no call is needed.
    */
   #roundEnd = 0;
   /** The weight of all messages in both queues: how many of their bytes count towards `outboxBytesMax`. */
@@ -149,7 +150,7 @@ export class Outbox implements Consumer {
    * `outboxBytesMax` is waiting.
    */
   #burst: Burst | undefined = undefined;
-  /** The oldest queued burst that is long enough to reach `outboxBytesMax` alone. */
+  /** The oldest queued burst whose own size is at least `outboxBytesMax`. */
   #long: Burst | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
   #closeListeners: Set<() => void> | undefined = undefined;
@@ -197,9 +198,10 @@ export class Outbox implements Consumer {
 
   /**
    * Whether the client is too slow to get another message: at least `outboxBytesMax` bytes wait for it.
-   * Messages of the current turn of the event loop do not count, since Node and Deno report them as buffered
-   * until the next turn, however fast the client reads. A burst that reaches the limit by itself, for example
-   * one long message, does not count either.
+   * Messages of the current turn of the event loop are left out of this total, since Node and Deno report
+   * them as buffered until the next turn, however fast the client reads. One burst that reaches the limit by
+   * itself, such as a single long message, is left out too. The outbox is also full once the current turn has
+   * queued `BURST_BYTES_MAX` bytes.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
@@ -291,9 +293,9 @@ export class Outbox implements Consumer {
   whenWritable(listener: () => void): void {
     if (this.#state !== "open") return listener();
     (this.#writableListeners ??= []).push(listener);
-    // If the queue has room, the last message was refused because the memory for all clients was full. So
-    // `listener` is called after `SLOW_MS`. By then, the other clients have taken their data, or they count
-    // as slow and must free their memory.
+    // If the queue has room, the last message was refused because the memory for all clients was full. No
+    // event reports that this memory is free again, so a timer calls `listener` after `SLOW_MS`. By then, the
+    // other clients have read their data, or they count as slow and must free their memory.
     if (this.#isHalfEmpty) this.#clock.timer(SLOW_MS, () => this.#tellIfWritable());
   }
 
@@ -328,8 +330,8 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Accepts no new messages, and ends those that the socket does not have yet with the outcome `closed`. Does
-   * not close the socket.
+   * Stops accepting messages. Queued messages that were not handed to the socket yet end with the outcome
+   * `closed`. Does not close the socket.
    */
   retire(): void {
     if (this.#state !== "open") return;
@@ -386,7 +388,7 @@ export class Outbox implements Consumer {
     this.#makeQueues();
     this.#handed.pushBack(entry);
     this.#collect(bufferedBytes);
-    // Does not wait for `onDrain`, because some sockets only poll their buffer, and call `onDrain` late.
+    // Checks for room now, because sockets that poll their buffer call `onDrain` late.
     this.#tellIfWritable();
   }
 
@@ -469,8 +471,8 @@ export class Outbox implements Consumer {
   #extendBurst(): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
-      // With the policy `wait`, the limit also applies to the messages of one turn, so each message is a
-      // burst of its own. No message is lost, because the sender sends refused messages again.
+      // With the policy `wait`, each message is a burst of its own, so that messages sent in the same turn
+      // count towards `outboxBytesMax`. No message is lost, because the sender sends refused messages again.
       const current = this.options.slowConsumer !== "wait";
       const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));

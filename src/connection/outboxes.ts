@@ -16,8 +16,8 @@ export class Outboxes {
    */
   readonly streamMemory: ClientMemory;
   /**
-   * The outboxes given to `replace()`, by their sinks. This is a WeakMap, because `socketClosed()` may never
-   * be called for a sink.
+   * The outboxes given to `replace()`, by their sinks. This is a WeakMap, because `socketClosed()` is not
+   * guaranteed to be called for every sink.
    */
   readonly #replaced = new WeakMap<ConnectionSink, Outbox>();
   readonly #clock: Pick<Clock, "now" | "timer">;

@@ -80,7 +80,7 @@ export class ConnectionList {
     };
   }
 
-  /** Answers a peer's question, or applies a peer's answer. Returns false for other frames. */
+  /** Handles a peer's `list` request or `listing` answer. Returns false for other frames. */
   apply(session: Session, frame: DirectoryFrame): boolean {
     if (frame.kind === "listing") this.#requests.answered(session, frame.question, frame);
     else if (frame.kind === "list") {
@@ -139,7 +139,8 @@ export class ConnectionList {
 /** Throws `invalid-option` for invalid options. */
 function check(options: ListOptions): void {
   const { limit, after, nodeId = "", prefix = "", tags } = options ?? {};
-  // Refuses longer texts, because peers would treat the question as malformed and end the session.
+  // Limits the length of filters, because a peer would treat an overlong filter as malformed and end the
+  // session.
   const isFilter = (value: unknown): boolean => typeof value === "string" && value.length <= TAGS_CHARS_MAX;
   const problem = !Number.isInteger(limit) || limit < 1 || limit > PAGE_CONNECTIONS_MAX
     ? `the limit must be a whole number from 1 to ${PAGE_CONNECTIONS_MAX}, as in { limit: 100 }, not ${

@@ -38,7 +38,7 @@ export interface Description {
 export interface ListOptions {
   /** How many connections a page has at most; 1 to 10,000. */
   readonly limit: number;
-  /** The value `next` of the page before. Default: the first page. */
+  /** The `next` value of the previous page. Omit it to get the first page. */
   readonly after?: string | undefined;
   /** Lists only the connections of the node with this nodeId. */
   readonly nodeId?: string | undefined;

@@ -93,7 +93,7 @@ function problemOf(fields: unknown): string | undefined {
     // under another name.
     if (key === "__proto__") return "a tag cannot be named __proto__";
     if (typeof tag !== "string") return `tag ${shown(key)} must be a string`;
-    // Adds one for each tag, because the number of tags with little or no text must be limited too.
+    // Each tag counts one extra character, so that even an empty tag counts towards the limit.
     chars += 1 + key.length + tag.length;
   }
   return chars > TAGS_CHARS_MAX ? `tags must be at most ${TAGS_CHARS_MAX} characters` : undefined;

@@ -259,8 +259,8 @@ export class Directory implements LinkService {
   }
 
   /**
-   * Returns the number of the last change of this node's own claims, and the count and digest of these
-   * claims.
+   * Returns the state of this node's own claims: their count, their digest, and the sequence number of the
+   * last change.
    */
   ownState(): OwnerState {
     return this.#claims.state;

@@ -17,7 +17,7 @@ export interface DirectoryOptions {
   readonly clockSkewMaxMs: number;
   /** How many milliseconds this node waits for the peers' answers to a question. */
   readonly askTimeoutMs: number;
-  /** When no node has a connection, this node remembers that for this many milliseconds. */
+  /** How long this node caches the result that no node has a given connection, in milliseconds. */
   readonly nobodyTtlMs: number;
 }
 
@@ -29,12 +29,12 @@ export const DIRECTORY_DEFAULTS: DirectoryOptions = {
   nobodyTtlMs: 1_000,
 };
 
-/** How many questions may be in flight, and how many requests for details may be in flight to one peer. */
-export const QUESTIONS_MAX = 10_000;
 /**
- * When no node has a connection, this node remembers the connection's id. It remembers at most this many
- * ids.
+ * The limit for questions in flight about unknown connections. Also the limit, for each peer, for requests in
+ * flight for details and for listings.
  */
+export const QUESTIONS_MAX = 10_000;
+/** How many connectionIds this node caches as "not found on any node". */
 export const NOBODY_IDS_MAX = 10_000;
 /**
  * The most characters that the names and values of all tags of a connection may have together. Each tag adds

@@ -1,11 +1,11 @@
 /**
  * Asks all peers whether they have an unknown connection, since the change that announces the connection may
- * still be in flight. Concurrent calls for the same id share one question. If no node has the connection,
- * this is remembered for `nobodyTtlMs`.
+ * still be in flight. Concurrent calls for the same id share one question. The result "not found" is cached
+ * for `nobodyTtlMs`.
  *
- * Only the owner answers yes. Its answer contains its claim, and this node adds the claim to the table at once.
- * The owner also sends the same claim as a change, on the same ordered lane. So the question makes this node
- * know the claim earlier, but does not change what the table contains in the end.
+ * Only the owner answers yes. Its answer contains its claim, and this node adds the claim to the table at
+ * once. The owner also sends the same claim as a change, on the same ordered lane. So the answer only
+ * delivers the claim earlier; the table ends up the same.
  */
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
@@ -111,8 +111,8 @@ export class Questions {
   }
 
   /**
-   * Must be called when a route to `id` is known. Ends the question about `id`, and forgets that no node had
-   * the connection.
+   * Must be called when a route to `id` is known. Ends the question about `id`, and removes `id` from the
+   * "not found" cache.
    */
   known(id: string): void {
     this.#nobody.delete(id);
@@ -121,8 +121,8 @@ export class Questions {
   }
 
   /**
-   * Must be called when a new peer is up. That peer may have connections that no node had before, so `send`
-   * must send it all questions that have no answer yet.
+   * Must be called when a new peer is up. The peer may have connections that were not found before, so this
+   * clears the "not found" cache and sends the peer all open questions.
    */
   peerCame(peer: Session, send: SendQuestion): void {
     this.#nobody.clear();

@@ -92,8 +92,8 @@ export class Resolver {
     let denied = 0;
     for (;;) {
       const route = await this.resolve(connectionId, signal);
-      // If the owner has answered that the connection is gone, asks again only if there is a later
-      // registration. Without this condition, the loop might never end.
+      // If the owner has answered that the connection is gone, asks again only if the id has been registered
+      // again since. Without this condition, the loop might never end.
       if (route === undefined || route.stamp <= denied) return undefined;
       const { nodeId } = route;
       const own = route.local ? this.#own.get(connectionId) : undefined;
@@ -117,7 +117,8 @@ export class Resolver {
   /** Answers a peer's question, or applies a peer's answer. */
   apply(session: Session, frame: DirectoryFrame): void {
     if (frame.kind === "ask") {
-      // The peer applies the answer like a change, so it must get all earlier changes first.
+      // The peer adds the claim in the answer to its table, so all earlier changes to the table must be sent
+      // first.
       this.#replication.flush();
       const route = this.lookup(frame.id);
       const claim = route?.local ? { handle: route.handle, stamp: route.stamp } : undefined;

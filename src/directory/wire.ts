@@ -64,8 +64,7 @@ const LIST = 20;
 const LISTING = 21;
 
 /**
- * The maximum length, in bytes, of each text in the question `list`: the prefix, and the names and values of
- * tags.
+ * The maximum length, in bytes, of each text in a `list` frame: the prefix, and the names and values of tags.
  */
 const FILTER_BYTES_MAX = 3 * TAGS_CHARS_MAX;
 

@@ -15,9 +15,9 @@ interface Lines {
 }
 
 /**
- * Keeps strangers from filling the log. Logs at most 10 warnings, errors or debug lines with the same message
- * in a minute, even if their fields differ. The next line that is logged says in `leftOut` how many were left
- * out. All info lines are logged, so strangers must not be able to cause them.
+ * Keeps attackers from flooding the log. Logs at most 10 warnings, errors or debug lines with the same
+ * message in a minute, even if their fields differ. The next line that is logged says in `leftOut` how many
+ * were left out. Info lines are not limited, so never use `info` for events that an attacker can cause.
  */
 export function briefLogger(logger: Logger, clock: Pick<Clock, "now">): Logger {
   if (logger === silentLogger || logger instanceof BriefLogger) return logger;

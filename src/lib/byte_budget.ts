@@ -12,8 +12,8 @@ export class ByteBudget {
   }
 
   /**
-   * Whether `bytes` more bytes may wait. If the whole budget is free, any number of bytes is allowed. So a
-   * message longer than the limit can wait alone.
+   * Whether the budget has room for `bytes`. Always true while the whole budget is free, so that a single
+   * message longer than the limit can still be queued.
    */
   fits(bytes: number): boolean {
     return this.#used === 0 || this.#used + bytes <= this.bytesMax;

@@ -9,7 +9,7 @@ interface BuiltInModules {
   readonly process?: { getBuiltinModule?(name: string): { readonly crc32?: Crc32 } | undefined };
 }
 
-/** How many bytes the function of `inJavaScript()` looks up at a time. */
+/** How many bytes the JavaScript fallback (`inJavaScript()`) processes in one step. */
 const STEP_BYTES = 8;
 
 /** Uses the function of the runtime if there is one, because it is much faster. Browsers have none. */

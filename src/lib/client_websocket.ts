@@ -26,8 +26,8 @@ export interface ClientWebSocketOptions {
    */
   readonly zeroMask?: boolean | undefined;
   /**
-   * The certificates for a `wss:` URL. They are ignored by Deno's own client, and by runtimes other than
-   * Deno, Bun and Node. A connection that needs them fails there.
+   * The certificates for a `wss:` URL. Deno's built-in WebSocket ignores this option, as do runtimes other
+   * than Deno, Bun and Node. Connecting then fails if the certificates are required.
    */
   readonly tls?: Certificate | undefined;
 }

@@ -9,7 +9,10 @@ export const CLOSE = {
   leaving: 1001,
   /** The other side violated the protocol between nodes and SDK clients. */
   protocolError: 1002,
-  /** The client began a message and did not finish it, and unfinished messages took too much memory. */
+  /**
+   * Partly received messages, including one from this client, took too much memory. Also sent if too many of
+   * the client's messages wait to be handled and the socket cannot be paused.
+   */
   unfinished: 1008,
   /** The client sent a message longer than its limit. */
   tooLarge: 1009,
@@ -32,8 +35,8 @@ export const CLOSE = {
 export const ABNORMAL = 1006;
 
 /**
- * The close reason sent with `CLOSE.unauthorized` to a client that was authorized until now. It may connect again
- * with new credentials.
+ * The close reason sent with `CLOSE.unauthorized` when the credentials of a client have expired. The
+ * client may connect again with new credentials.
  */
 export const EXPIRED = "expired";
 

@@ -169,8 +169,8 @@ export function union<Value extends object, Tag extends keyof Value & string>(
 }
 
 /**
- * Like `codec`, but only for values that `check` accepts. `check` must throw `malformed` for all other
- * values.
+ * Wraps `codec` so that it reads and writes only values that `check` accepts. `check` must throw `malformed`
+ * for all other values.
  */
 export function checked<Value>(codec: Codec<Value>, check: (value: Value) => void): Codec<Value> {
   return {

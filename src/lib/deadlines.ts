@@ -89,8 +89,8 @@ export class Deadlines<Item> {
   }
 
   #fire(): void {
-    // `expire` may call `add()`. This value prevents `add()` from starting a timer, because the timer is
-    // started below.
+    // `expire` may call `add()`. -Infinity keeps `add()` from starting a timer; the `finally` block starts
+    // it.
     this.#timerAt = -Infinity;
     try {
       this.#expireUntil(this.#clock.now());

@@ -3,11 +3,11 @@ import { isServerRuntime } from "./runtime.ts";
 /**
  * Waits until the DNS answers questions about `host`. Call this before the system looks up `host`: such a
  * lookup occupies a thread until the DNS answers, or for 10 s and more if it does not answer. Node has two
- * threads for lookups. Bun has a few, which WebCrypto needs as well. So a few names without an answer would
- * block all other lookups, and on Bun also the encryption between nodes.
+ * threads for lookups. Bun has a few, which WebCrypto needs as well. So a few unanswered lookups would block
+ * all other lookups, and on Bun also the encryption between nodes.
  *
  * @throws FlotillaError `timeout` when the DNS does not answer; the reason of `signal` if the signal fires
- *   first.
+ * first.
  */
 export async function awaitDns(host: string, signal: AbortSignal): Promise<void> {
   // Deno does not need this wait, since it has hundreds of threads for lookups.

@@ -79,8 +79,8 @@ export class FlotillaError extends Error {
 }
 
 /**
- * Returns the error of a call that needs a running node. `action` completes "cannot …". `isNew`: the node was
- * never started.
+ * Returns the error "cannot <action>: …" for a call on a node that is not running. `isNew` is true if the
+ * node was never started, and false if it has stopped.
  */
 export function notRunning(action: string, isNew: boolean): FlotillaError {
   return new FlotillaError("not-running", `cannot ${action}: ${whyNotRunning(isNew)}`);

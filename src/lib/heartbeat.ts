@@ -11,8 +11,8 @@ export const HEARTBEAT_TIMEOUT_MS_DEFAULT = 25_000;
 /** An SDK client pings its node when it has received nothing for this share of the timeout. */
 export const CLIENT_PING_SHARE = 0.6;
 /**
- * A node pings its client when it has received nothing for this share of the timeout. The pings of SDK
- * clients come earlier, so a node only has to ping other clients and hidden browser tabs, whose timers are
- * late.
+ * A node pings its client when it has received nothing for this fraction of the timeout. SDK clients ping
+ * first, so a node only has to ping clients without the SDK, and clients in hidden browser tabs, where timers
+ * fire late.
  */
 export const NODE_PING_SHARE = 0.7;

@@ -18,7 +18,7 @@ export const consoleLogger: Logger = {
 
 /**
  * Returns a log line with the fields as JSON. JSON escapes line breaks and control characters, which
- * strangers could use to forge log lines.
+ * attackers could use to forge log lines.
  */
 function lineOf(message: string, { stack, ...fields }: LogFields = {}): string {
   const details = Object.keys(fields).length === 0 ? "" : ` ${JSON.stringify(fields)}`;

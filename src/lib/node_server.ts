@@ -33,8 +33,8 @@ async function load(): Promise<NodeServerPackages> {
 }
 
 /**
- * Runs `loadWs`. On Deno, it sees `WS_VARIABLES` as its environment, because reading the real one would need a
- * permission.
+ * Runs `loadWs`. On Deno, overrides `process.env` with `WS_VARIABLES` during the call, because reading the
+ * real variables would need a permission.
  */
 async function withWsVariables<Loaded>(loadWs: () => Promise<Loaded>): Promise<Loaded> {
   const { process: node, Deno: deno } = globalThis as RuntimeGlobals;

@@ -2,7 +2,10 @@
 export type Outcome =
   /** The owner has passed all data to its kernel. */
   | "delivered"
-  /** The client's SDK has confirmed the data. Only for streams, and for messages that ask for it. */
+  /**
+   * The client's SDK has confirmed receipt. Only for streams, and for messages that request an
+   * acknowledgement.
+   */
   | "acknowledged"
   /** No node has the connection. */
   | "not-found"
@@ -12,7 +15,7 @@ export type Outcome =
   | "backpressure"
   /** The message is longer than `messageBytesMax`. */
   | "too-large"
-  /** The owner does not accept the data from this caller. */
+  /** The client does not use the SDK, which requests and framed streams require. */
   | "unauthorized"
   /** The session with the owner ended before the owner answered. The data may have arrived. */
   | "node-lost"

@@ -7,8 +7,8 @@ import { type Check, text } from "./option_rules.ts";
 export type Secret = string | readonly string[];
 
 /**
- * The shortest secret that is accepted. An outsider who has recorded a handshake between two nodes can test
- * any number of guesses with this recording. A shorter secret could be found in this way.
+ * The minimum length of a secret. An attacker who has recorded a handshake could find a shorter secret by
+ * offline brute force.
  */
 const SECRET_LENGTH_MIN = 16;
 const SECRETS_MAX = 2;

@@ -75,9 +75,9 @@ export function pathEndOf(path: Path | undefined): PathEnd {
 }
 
 /**
- * Whether `path` leads directly to the peer. `peerEnd` is what the peer says about its own end. One end of a
- * direct path has opened it, and the other has accepted it. If both ends say the same, each node has a path
- * to a third party, which relays their packets.
+ * Whether `path` leads directly to the peer. `peerEnd` is what the peer says about its own end. On a direct
+ * path, one node has dialed and the other has accepted. If both have dialed, or both have accepted, a third
+ * party is relaying their packets.
  */
 export function isDirect(path: Path | undefined, peerEnd: PathEnd): boolean {
   if (path === undefined) return peerEnd === "none";

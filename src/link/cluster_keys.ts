@@ -75,8 +75,8 @@ export class ClusterKeys {
   }
 
   /**
-   * Encrypts `body` and returns `nonce | ciphertext`. The nonce may be random, since few messages use this
-   * key.
+   * Encrypts `body` and returns `nonce | ciphertext`. A random nonce is safe: this key encrypts too few
+   * messages for a collision to be likely.
    */
   async sealHandshake(header: Bytes, body: Bytes, nonce: Bytes): Promise<Bytes> {
     return concatBytes(nonce, await gcmSeal(this.#handshakeKey, nonce, header, body));

@@ -23,8 +23,8 @@ export class FrameQueue {
   }
 
   /**
-   * Sends or queues a frame. Returns false, and sends nothing, if the frame is too long for the node or if
-   * too many bytes wait for the lane.
+   * Sends or queues a frame. Returns false, and sends nothing, if the frame exceeds the session's
+   * `frameBytesMax` or the queue is full.
    */
   send(frame: Frame): boolean {
     if (sizeOf(frame) > this.session.frameBytesMax) return false;

@@ -15,8 +15,8 @@ const PATH_DECRYPTIONS: RateLimitOptions = { burst: 32, perSecond: 8 };
 const RESETS: RateLimitOptions = { burst: 4, perSecond: 2 };
 
 /**
- * Limits how much work unauthenticated senders can cause, and answers them with resets and refusals. Also
- * receives refusals from other nodes. These are only logged, since anybody could have sent them.
+ * Limits how much work unauthenticated senders can cause, and answers them with resets and refusals. When
+ * another node refuses this node, the gate only logs the refusal, since anybody could have forged it.
  */
 export class Gate {
   readonly #node: LocalNode;
@@ -29,7 +29,8 @@ export class Gate {
   readonly #otherDecryptions = new RateLimit(DECRYPTIONS);
   /**
    * The limits for unauthenticated senders on each path. If all paths shared one limit, a flood on one path
-   * would keep other nodes out. The transport limits the number of paths without an authenticated peer.
+   * would block the handshakes on all other paths. The transport limits the number of paths without an
+   * authenticated peer.
    */
   readonly #paths = new WeakMap<Path, { readonly decryptions: RateLimit; readonly resets: RateLimit }>();
   /**

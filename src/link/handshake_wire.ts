@@ -54,10 +54,7 @@ export interface Hello extends Introduction {
   readonly resume: { readonly sessionId: string; readonly received: LanePositions } | undefined;
 }
 
-/**
- * What a side of the handshake did with the path: one side has opened it, the other has accepted it. `none`:
- * the transport has no paths.
- */
+/** Whether a node has opened (dialed) the path or accepted it. `none`: the transport has no paths. */
 export type PathEnd = "opened" | "accepted" | "none";
 
 export interface Reply extends Introduction {

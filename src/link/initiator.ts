@@ -28,7 +28,10 @@ export interface HandshakeLink {
   /** The peer's nodeId. */
   readonly nodeId: string;
   readonly session: LinkSession | undefined;
-  /** The open paths that claim to lead to the peer. `[undefined]` if the transport has no separate paths. */
+  /**
+   * The open paths whose other end claims to be the peer. `[undefined]` if the transport has no separate
+   * paths.
+   */
   readonly paths: readonly (Path | undefined)[];
   openSpace(options: PacketSpaceOptions): PacketSpace;
   /** Starts or resumes the session. Called when both sides have proven their identity. */

@@ -46,7 +46,7 @@ export class LaneSender {
     this.#fragmentBytesMax = fragmentBytesMax;
   }
 
-  /** How many bytes were never sent. */
+  /** How many queued bytes have not been sent yet. */
   get queuedBytes(): number {
     return this.#queuedOffset - this.#sentOffset;
   }

@@ -234,8 +234,8 @@ export class ClusterLinks implements Links {
   }
 
   /**
-   * Handles a hint that node `nodeId` is reachable. Hints that come with a path need no rate limit, since
-   * each path costs the sender an open socket.
+   * Handles a hint that node `nodeId` is reachable. A hint with a `path` is not rate-limited, because the
+   * sender must already keep a socket open for each path.
    */
   #hinted(nodeId: string, path: Path | undefined): void {
     if (path === undefined && !this.#peers.has(nodeId) && this.#gate?.admitsNewcomer() !== true) return;

@@ -22,7 +22,7 @@ function roomIn(packetBytesMax: number): number {
   return Math.min(PACKET_FILL_BYTES, packetBytesMax - DATA_HEADER_BYTES - SEAL_BYTES);
 }
 
-/** Returns the longest fragment payload that fits into one packet together with a ping. */
+/** Returns the length of the longest fragment payload that fits into one packet together with a ping. */
 export function fragmentBytesMaxIn(packetBytesMax: number): number {
   return Math.min(FRAGMENT_BYTES_MAX, roomIn(packetBytesMax) - PING_BYTES - FRAGMENT_HEADER_BYTES_MAX);
 }

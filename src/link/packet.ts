@@ -69,8 +69,8 @@ export interface Fragment {
 }
 
 /**
- * Returns how many bytes a fragment takes of a window or a queue. This includes a constant for the memory
- * that even an empty fragment takes.
+ * Returns how many bytes a fragment counts for in a window or a queue: its payload plus a fixed overhead,
+ * since even an empty fragment takes memory.
  */
 export function weightOf(payloadBytes: number): number {
   return payloadBytes + 64;
@@ -86,8 +86,7 @@ export interface PacketPlan {
   readonly ack: readonly NumberRange[] | undefined;
   readonly ping: boolean;
   /**
-   * If set, tells the peer that this node is stopping. The value is then 0; other numbers are reserved for
-   * the reasons why a node stops.
+   * If set, tells the peer that this node is stopping. The value is a reason code; so far, only 0 is used.
    */
   readonly end: number | undefined;
   readonly datagrams: readonly Datagram[];

@@ -39,7 +39,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   readonly #fatal: (error: FlotillaError) => void;
   readonly #initiator: Initiator;
   readonly #responder: Responder;
-  /** The open paths that claim to lead to the peer, oldest first. */
+  /** The open paths whose other end claims to be the peer, oldest first. */
   readonly #paths = new Set<Path>();
   /**
    * Only for transports without separate paths: whether the peer was reachable according to the transport's
@@ -60,8 +60,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
   #stopped = false;
 
   /**
-   * `keys` are those that this node uses. `fatal` is called if the peer refuses this node because another node
-   * uses its nodeId.
+   * `keys` are the cluster keys with which this node starts handshakes. `fatal` is called if the peer reports
+   * that this node's nodeId is already in use.
    */
   constructor(nodeId: string, node: LocalNode, keys: ClusterKeys, fatal: (error: FlotillaError) => void) {
     this.nodeId = nodeId;
@@ -120,7 +120,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
 
   /** Called when `path` has closed, or when the transport reports that the peer is not reachable. */
   gone(path: Path | undefined): void {
-    // If the transport can lose packets, its report may be wrong. Then only a long silence ends the session.
+    // A lossy transport may wrongly report a peer as unreachable. So the report is ignored, and the session
+    // ends only if the peer times out.
     if (path === undefined && !this.#node.lossless) return;
     if (path !== undefined) this.#paths.delete(path);
     else this.#reachable = false;
@@ -328,7 +329,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     return this.#suspected ? "suspect" : "up";
   }
 
-  /** Handles a packet that the peer has certainly sent. */
+  /** Handles a packet that has been verified to come from the peer. */
   #opened(space: PacketSpace, number: number, items: Bytes): void {
     const agreement = this.#initiator.settle(space);
     if (agreement !== undefined) this.commit(agreement, space);

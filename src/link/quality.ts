@@ -75,7 +75,7 @@ export class LossMeter {
   }
 }
 
-/** Measures the quality of the link to one peer. Continues when a session ends and another starts. */
+/** Measures the quality of the link to one peer. The measurements carry over from one session to the next. */
 export class LinkQuality {
   readonly rtt: RttEstimator = new RttEstimator();
   readonly loss: LossMeter = new LossMeter();

@@ -6,13 +6,14 @@ export interface NumberRange {
 
 /**
  * How many ranges are stored. If there are more, the lowest range is removed, and all packets up to its end
- * count as received. A missing packet that arrives later is then dropped, and its frames are sent again.
+ * count as received. If one of these packets was missing and arrives late, it is dropped, and the peer sends
+ * its fragments again.
  */
 const RANGES_MAX = 64;
 
 /**
- * Stores, in limited memory, which packets of a packet space were received. Used to drop repeated packets and
- * to acknowledge all others (RFC 9000, 13.2.3).
+ * Stores, in limited memory, which packets of a packet space were received. Used to drop duplicates and to
+ * build acknowledgements (RFC 9000, 13.2.3).
  */
 export class ReceivedNumbers {
   /** The received numbers. The highest range comes first, and there is a gap between any two ranges. */

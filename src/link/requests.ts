@@ -4,7 +4,7 @@ import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { takeRange } from "../lib/take_range.ts";
 import type { Session } from "./contract.ts";
 
-/** The session with the node that answers. A node that asks itself uses an object of its own. */
+/** The session with the node that answers. For requests to this node itself, the caller passes a stand-in. */
 type Target = Pick<Session, "live">;
 
 interface Request<Answer> {

@@ -49,7 +49,7 @@ interface PeerAttempt {
 
 /**
  * How many attempts of one peer are stored. A correct peer has one attempt at a time, but an attacker can add
- * more by replaying hellos. These should not push out the peer's own attempt.
+ * more by replaying hellos. The limit is high so that replayed attempts do not easily evict the real one.
  */
 const ATTEMPTS_MAX = 32;
 
@@ -132,7 +132,7 @@ export class Responder {
     const genuine = await keys.verify("initiator", await sha256(answer.transcript, core), proof);
     // Since the hello, this node may have started a session with another incarnation of the peer.
     if (genuine && await this.#isTaken(attempt)) return await this.#refuse(attempt, "id-in-use");
-    // If both nodes have sent a confirm for their own attempts, both must choose the same attempt.
+    // If both nodes have started a handshake and sent a confirm, they must agree on which handshake wins.
     const ownWins = this.#initiator.confirmed && this.#initiator.winsOver(hello);
     if (!genuine || ownWins || !this.#attempts.includes(attempt)) {
       attempt.confirming = false;

@@ -25,7 +25,7 @@ import type { LinkQuality } from "./quality.ts";
 import { Recovery, type SentPacket } from "./recovery.ts";
 import type { Services } from "./services.ts";
 
-/** The port for frames of the links themselves. They use the control lane. */
+/** The port for the link layer's own frames, which are sent on the control lane. */
 export const LINK_PORT = 0;
 
 /** The window of the control lane, in bytes. */
@@ -216,8 +216,8 @@ export class LinkSession implements Session {
         resolve(rttMs);
       };
       const next = (): void => {
-        // The limit is a number of pings and not a time. After a pause of this process, a time limit would
-        // have passed before the answers that arrived during the pause are read.
+        // Gives up after a number of pings instead of at a deadline. If this process is paused, a deadline
+        // could pass while the answers are still waiting to be read.
         if (left-- === 0) return settle(undefined);
         timer = this.#node.clock.timer(intervalMs, next);
         this.ping(settle);
@@ -313,8 +313,8 @@ export class LinkSession implements Session {
   sayEnd(): void {
     const space = this.#space;
     if (space === undefined) return;
-    // On a lossless path, ignores the limit for bytes in flight. That limit only keeps later packets from
-    // waiting, and this node is about to stop.
+    // On a lossless path, ignores the limit for bytes in flight. The limit only protects later packets from
+    // delay, which no longer matters once this node stops.
     this.#flush(this.#node.lossless);
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
       space.transmit({ ack: undefined, ping: false, end: 0, datagrams: [], fragments: [] });
@@ -450,12 +450,12 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Calls `writable` of the services for each full lane whose queue is now at most half full and has room for
-   * the refused frame.
+   * Calls `writable` on the services for each lane that has refused a frame and has room again. A lane has
+   * room when its queue is at most half full and the refused frame fits.
    */
   #announceRoom(): void {
     const bytesMax = this.#node.options.laneQueueBytes;
-    // Iterates over a copy, because a service may fill a lane again.
+    // Iterates over a copy, because a service may fill a lane again, which adds the lane back to `#full`.
     for (const [lane, bytesWanted] of [...this.#full]) {
       const { queuedBytes } = this.#sender(lane);
       if (queuedBytes > 0 && (queuedBytes * 2 > bytesMax || queuedBytes + bytesWanted > bytesMax)) continue;

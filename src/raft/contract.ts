@@ -154,7 +154,7 @@ export interface Lease extends AsyncDisposable {
    * token is smaller than one that it has already received.
    */
   readonly token: number;
-  /** Renews the lease: it gets its full time again. Resolves to false if the lease has already ended. */
+  /** Renews the lease for its full `ttlMs`. Resolves to false if the lease has already ended. */
   renew(options?: WaitOptions): Promise<boolean>;
   /** Ends the lease. Resolves to false if the lease had already ended. */
   release(options?: WaitOptions): Promise<boolean>;

@@ -61,8 +61,8 @@ export class LeaderDuties {
       commands.push({ kind: "expire-lease", name, token, renewedAt });
     }
     if (commands.length > 0) {
-      // There are many commands if a holder of many leases has crashed. One message has room for a limited
-      // number, so the next calls of `attend()` propose the rest.
+      // There are many commands if a holder of many leases has crashed. Those that do not fit into one
+      // message are proposed by later calls of `attend()`.
       const first = commands.slice(0, PROPOSALS_PER_MESSAGE_MAX);
       raw.proposeAll(
         first.map((command) => encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command })),

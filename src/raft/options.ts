@@ -31,10 +31,7 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
 
 /** Maximum number of entries in a node's list of peers. The cluster itself can have more nodes. */
 export const LISTED_NODES_MAX = 256;
-/**
- * The nodeId of a witness in the list of members, if the witness's record is in Redis. No node may use this
- * nodeId.
- */
+/** The nodeId under which a Redis witness appears in the list of members. No node may use this nodeId. */
 export const REDIS_WITNESS = "redis:witness";
 
 /** Maximum number of voters in a cluster. Further members are learners, without a vote (thesis, 4.2.1). */

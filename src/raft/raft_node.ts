@@ -81,9 +81,9 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #reopening: Reopening<RaftStorage>;
   #witness: SharedWitness | undefined;
   #state: "new" | "running" | "stopped" = "new";
-  /** The timer for the work at the end of this turn. */
+  /** The timer that runs the pending work at the end of this turn of the event loop. */
   #turn: Timer | undefined;
-  /** The leader that the last event `leaderchange` reported; `raftId` is 0 if it reported none. */
+  /** The leader reported by the latest `leaderchange` event; `raftId` is 0 if there was no leader. */
   #leader = { raftId: 0, term: 0 };
 
   /** Registers this node with the links. Throws `invalid-option` if an option is invalid. */
@@ -237,7 +237,7 @@ export class RaftNode implements LinkService, RaftPart {
 
   /**
    * Hands the leadership to `nodeId`; without a nodeId, to the other connected voter with the longest log.
-   * Resolves when that node leads. Rejects with `not-found` if there is no such voter, otherwise with
+   * Resolves when that node leads. Rejects with `not-found` if there is no such voter. May also reject with
    * `no-leader`, `timeout`, `aborted` or `not-running`.
    */
   async transferLeadership(nodeId?: string, options: WaitOptions = {}): Promise<void> {
@@ -301,7 +301,7 @@ export class RaftNode implements LinkService, RaftPart {
   #message(session: Session, clusterId: string, message: Message): void {
     if (this.#state !== "running") return;
     const { active } = this.#membership;
-    // Every peer knows the cluster's secret. Even so, a peer may send only the messages of its own member.
+    // Although peers are authenticated, a message is accepted only if `from` is the peer's own raftId.
     const isGenuine = this.#peers.identity(session)?.raftId === message.from;
     if (isGenuine && active?.state.clusterId === clusterId) active.step(message);
     this.#schedule();

@@ -58,8 +58,9 @@ export class Claims {
     if (winner !== NONE) stamp = Math.min(STAMP_MAX, Math.max(stamp, table.stampAt(winner) + 1));
     table.put(self, id, handle, stamp, value);
     this.log.put(id, handle, stamp, value);
-    // No stamp is later than STAMP_MAX, so another claim may have the same stamp and win. In that case, calls
-    // the listeners in a microtask, so that the caller does not hear of the loss before `put()` has returned.
+    // Stamps cannot exceed STAMP_MAX, so a claim with that stamp may tie with another claim and lose at once.
+    // The listeners are then called in a microtask, so that `put()` returns before its caller learns of the
+    // loss.
     if (stamp === STAMP_MAX) queueMicrotask(() => this.changed(id));
     else this.changed(id);
   }
@@ -107,8 +108,9 @@ export class Claims {
   }
 
   /**
-   * Counts the claims in the next slots of the table again, and corrects wrong counts and digests. Returns how
-   * many were wrong, in the call that reaches the end of the table. Other calls return 0.
+   * Continues to recount the table's claims, a limited number of slots per call. The call that finishes the
+   * recount corrects wrong counts and digests, and returns how many owners were affected. Other calls return
+   * 0.
    */
   verify(): number {
     return this.table.recount(VERIFY_SLOTS_PER_CALL)?.size ?? 0;

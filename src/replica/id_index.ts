@@ -100,7 +100,7 @@ export class IdIndex {
 
   /**
    * Hashes the id's UTF-16 code units, starting from the seed. Each step mixes the high bits into the low ones.
-   * Otherwise, only the low seven bits of the seed would decide which ASCII ids collide.
+   * Without this mixing, only the low seven bits of the seed would decide which ASCII ids collide.
    */
   #hash(id: string): number {
     let hash = this.#seed;

@@ -88,7 +88,7 @@ export class ClaimReceiver {
     this.#confirmLater();
   }
 
-  /** Called when the peer wants to know when this node has applied change `number`. */
+  /** Handles the peer's request to confirm change `number` once this node has applied it. */
   confirm(number: number): void {
     this.#toConfirm = number;
     this.#confirmLater();

@@ -21,7 +21,7 @@ interface ReplicationPeer {
 
 /** A promise that resolves when all peers have applied this node's changes up to `number`. */
 interface Confirmation {
-  /** May increase until the peers are asked. */
+  /** The last change to confirm. Later calls of `confirmed()` may raise it while `isAsked` is false. */
   number: number;
   /** Whether the peers were asked to confirm the changes. */
   isAsked: boolean;
@@ -113,7 +113,7 @@ export class Replication {
     const { number } = this.#claims.log;
     const latest = this.#confirmations.at(-1);
     if (latest?.number === number) return latest.promise;
-    // The calls of one turn of the event loop wait together, until the peers are asked.
+    // Calls share one promise until the request for confirmation is sent to the peers.
     const unasked = latest?.isAsked === false ? latest : undefined;
     const waiting = unasked?.waiting ?? new Set<Session>();
     for (const [session, { confirmed, isSuspect }] of this.#peers) {
@@ -220,8 +220,8 @@ export class Replication {
   }
 
   /**
-   * Stops waiting for one peer to apply the changes up to `number`. Resolves a promise if this was the last
-   * peer for which it waited.
+   * Stops waiting for one peer to apply the changes up to `number`. Resolves the confirmations that were
+   * waiting only for this peer.
    */
   #waitNoLonger(session: Session, number: number): void {
     for (const confirmation of this.#confirmations) {

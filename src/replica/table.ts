@@ -233,8 +233,8 @@ export class ClaimTable {
       this.#heads.set(id, slot);
       return true;
     }
-    // If the former winner was dropped, the listeners have not been called for that yet. So any new winner
-    // counts as a change.
+    // If the former winner was dropped, the listeners do not know it yet. So any new winner counts as a
+    // change.
     const isDropped = this.#generationAt(head) === undefined;
     const before = isDropped ? undefined : { owner: this.ownerAt(head), handle: this.handleAt(head) };
     this.#rebuild(id, head, owner, slot);
@@ -332,7 +332,7 @@ export class ClaimTable {
     const strongest = claims[0];
     if (strongest === undefined) this.#heads.delete(id);
     else if (strongest !== head) this.#heads.set(id, strongest);
-    // The slots are freed last, because the index needs their ids until here.
+    // The slots are freed last, because updating `#heads` reads their ids.
     for (const slot of freed) this.#free(slot);
   }
 

@@ -49,10 +49,11 @@ export interface DeliverOptions {
 export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
 
 /**
- * Waits until this node knows the other nodes. Calls resolve in order, each with the rest of its `timeoutMs`, if
- * it has one. Rejects with `timeout`, `aborted` or `not-running`.
+ * Waits until this node knows the other nodes. Calls resolve in order, each with the time left of its
+ * `timeoutMs`, or with undefined if none was given. Rejects with `timeout`, `aborted` or `not-running`.
  *
- * Do not pass the default deadline: one silent node would use all of it, and no node would get the message.
+ * Pass `timeoutMs` only if the application has set it: waiting for one unresponsive node would use up the
+ * default timeout, and no node would get the message.
  */
 export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
 

@@ -36,12 +36,10 @@ class Flow {
   handle = 0;
   blocked: Blocked | undefined = undefined;
   /**
-   * An owner answers `held` if the client is slow. The first answer `held` blocks the flow until the owner
-   * sends `writable`, and sets this field to true. The owner sends `writable` only once. So while this field
-   * is true, answers `held` to other calls in flight do not block the flow again.
-   *
-   * The field is also set when a call in flight is given up, because the owner may already have answered that
-   * call with `held` and then sent `writable`. `restart()` sets the field to false.
+   * Whether `held` answers must not block the flow again. If a client is slow, its owner answers `held` to
+   * every call in flight, but later sends only one `writable`. So only the first `held` blocks the flow, and
+   * it sets this field. Giving up a call in flight sets it too, because the first `held` may have been the
+   * answer to that call, and `writable` may already have been sent. `restart()` clears the field.
    */
   held = false;
   /**
@@ -232,8 +230,8 @@ export class Flows {
   }
 
   /**
-   * Returns `route` if a call of `flow` can be sent there now. Otherwise returns undefined. `#advance` is
-   * then called when a call can be sent again.
+   * Returns `route` if a call of `flow` can be sent there now. If not, returns undefined, and `#advance` runs
+   * as soon as the flow can continue.
    */
   #target(flow: Flow, route: Route | undefined): Route | undefined {
     const carrier = route === undefined ? undefined : this.#carrierOf(route);
@@ -311,7 +309,7 @@ export class Flows {
     do {
       if (flow.inFlight === 0) flow.restart();
       if (!flow.stalled) this.#drain(flow);
-      // If calls have failed immediately, sends them again, unless the flow is now blocked.
+      // Repeats if calls were refused synchronously and must be sent again, unless the flow is now blocked.
     } while (flow.inFlight === 0 && flow.blocked === undefined && flow.waits);
     flow.advancing = false;
     this.#closeIfIdle(flow);
@@ -423,7 +421,8 @@ export class Flows {
     const heard = (route: Route | undefined): void => {
       if (flow.blocked !== "lookup" || this.#flows.get(flow.connectionId) !== flow) return;
       if (route !== undefined) return this.#unblock(flow);
-      // The flow stays blocked while its calls end, so that ending a call does not ask the peers again.
+      // The flow stays blocked during this loop. In an unblocked flow, ending a call would start another
+      // lookup.
       for (const call of flow.waiting()) this.#giveUp(call, "not-found");
     };
     this.#directory.resolve(flow.connectionId).then(heard, () => heard(undefined));

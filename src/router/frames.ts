@@ -61,7 +61,7 @@ export interface MessageTarget {
   readonly handle: number;
   /**
    * True if the caller has no other message to this connection in flight. The caller has then received all
-   * answers `held` for earlier messages.
+   * `held` answers for earlier messages.
    */
   readonly starts: boolean;
 }

@@ -16,10 +16,10 @@ const SWEEP_SIZE_MIN = 1_024;
 /** The peers whose messages to one slow connection were not accepted. Only used with the policy `wait`. */
 interface Hold {
   /**
-   * Peers to which this node has answered `held`. Such a peer may have sent more messages before it got this
-   * answer. These messages get the answer `held` too, because they must not overtake the refused one. A
-   * message with `starts` shows that the peer has received all these answers, so the peer is then removed. It
-   * is also removed when the connection or the session ends.
+   * Peers to which this node has answered `held`. Messages that such a peer already had in flight get `held`
+   * too, so that they do not overtake the refused one. A peer leaves this set when it sends a message with
+   * the `starts` flag, which shows that it has received all these answers, or when the connection or the
+   * session ends.
    */
   readonly marked: Set<Answers>;
   /** Peers that must be told when the connection accepts messages again. */
@@ -38,7 +38,7 @@ export class LocalDelivery implements Carrier {
   /** For each slow connection, by its handle: the peers whose messages were not accepted. */
   readonly #holds = new Map<number, Hold>();
   #sweepSize = SWEEP_SIZE_MIN;
-  /** The listeners of this node's own flows that wait for a slow connection, by the connection's handle. */
+  /** By the handle of a slow connection: the callback that resumes this node's own flow to it. */
   readonly #waitingFlows = new Map<number, () => void>();
 
   constructor(

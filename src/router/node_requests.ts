@@ -9,8 +9,9 @@
  *   refusal   5 | number | topic    (the node has no handler for the topic)
  *   offer     6 | 0 | topic         (after a refusal: now the node has one)
  *
- * A refused topic is not sent to that node again before its offer. So a request to all nodes costs nothing on
- * nodes that do not handle it. Both frames travel on the CONTROL lane, so they arrive in order.
+ * After a node has refused a topic, it gets no more requests with that topic until it sends an offer. So a
+ * request to all nodes costs nothing on nodes that do not handle it. Refusals and offers both travel on the
+ * CONTROL lane, so they arrive in order.
  */
 import { replyOf } from "../client_protocol.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
@@ -39,7 +40,10 @@ const UNANSWERED_MAX = 10_000;
 const TOPIC_BYTES_MAX = 256;
 const ERROR_BYTES_MAX = 65_536;
 
-/** How many topics a node refuses to one other node in this way. Requests with further ones get an error. */
+/**
+ * How many refused topics are remembered per peer. Beyond that, a request without a handler gets an `error`
+ * frame instead of a `refusal`.
+ */
 const REFUSED_TOPICS_MAX = 1_000;
 
 const FORM = { bytes: 0, text: 1, replyBytes: 2, replyText: 3, error: 4, refusal: 5, offer: 6 } as const;
@@ -69,9 +73,9 @@ interface Question {
 
 interface RequestPeer {
   readonly queue: FrameQueue;
-  /** The topics that the peer has refused. */
+  /** The topics for which the peer has reported that it has no handler. */
   readonly unhandled: Set<string>;
-  /** The topics that this node has refused to the peer. */
+  /** The topics for which this node has told the peer that it has no handler. */
   readonly refused: Set<string>;
 }
 
@@ -81,7 +85,9 @@ export class NodeRequests implements LinkService {
   readonly #replies: Requests<string | Bytes | FlotillaError>;
   /** By nodeId. */
   readonly #peers = new Map<string, RequestPeer>();
-  /** How many requests wait until this node knows the other nodes, by nodeId. Later ones must not overtake them. */
+  /**
+   * By target nodeId: how many requests are waiting for `joined()`. Later requests must not overtake them.
+   */
   readonly #waiting = new Map<string, number>();
   readonly #writer = new ByteWriter();
 
@@ -168,7 +174,7 @@ export class NodeRequests implements LinkService {
     return replies;
   }
 
-  /** Checks a request. Copies the bytes, because the application may change its own after the call. */
+  /** Checks a request. Copies the bytes, because the application may modify `data` after the call. */
   #question(topic: string, data: string | Uint8Array, options: NodeRequestOptions): Question {
     checkTopic(topic);
     const { clock, options: defaults } = this.#context;
@@ -264,9 +270,9 @@ export class NodeRequests implements LinkService {
   }
 
   #askSelf({ topic, data, timeoutMs, signal }: Question): Promise<string | Bytes | FlotillaError> {
-    // Stands for a session. Each request has its own, so their number is not limited.
+    // A dummy session. Each request gets a new one, so the limit of requests per session does not apply.
     const self = { live: true };
-    // The other nodes may still have to get `data`, so the handler gets a copy, which it may change.
+    // The handler gets a copy, because it may modify the bytes before they are sent to the other nodes.
     const copy = typeof data === "string" ? data : new Uint8Array(data);
     const send = (number: number): void => {
       void this.#answer(topic, copy, this.#context.links.nodeId).then((reply) =>

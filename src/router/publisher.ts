@@ -98,12 +98,12 @@ export class Publisher implements LinkService {
   readonly #answers: Requests<Published>;
   /** By nodeId. */
   readonly #peers = new Map<string, FrameQueue>();
-  /** Publications do not wait for the answers of these nodes, which have been silent for some time. */
+  /** Sessions whose peers have been silent for some time. Publications do not wait for their answers. */
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
   /** The latest publication that this node is still passing on to its own connections. */
   #passing: Promise<Published> | undefined;
-  /** Limits the bytes of the publications that wait for `#passing`. */
+  /** Limits the bytes of the publications that are queued behind `#passing`. */
   readonly #waiting: ByteBudget;
   readonly #origin: number;
   #lastNumber = 0;
@@ -132,7 +132,7 @@ export class Publisher implements LinkService {
     options: PublishOptions = {},
   ): Promise<Published> {
     const message = this.#message(data, options);
-    // All nodes share this copy.
+    // Copies the payload once for all nodes, because the application may modify `data` after the call.
     const payload = new Uint8Array(message.payload);
     const answers: Promise<Published>[] = [];
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
@@ -197,7 +197,7 @@ export class Publisher implements LinkService {
     const peer = this.#peers.get(nodeId);
     if (peer === undefined) return UNCONFIRMED;
     let frame: Frame | undefined;
-    // The number 0 belongs to no request, so a late answer is ignored.
+    // The default number 0 is for a suspected node. No request has that number, so the answer is ignored.
     const send = (number = 0): void => {
       this.#writer.byte(text ? 1 : 0);
       this.#writer.varint(number);
@@ -264,7 +264,9 @@ export class Publisher implements LinkService {
     if (lane === MESSAGES) this.#peers.get(session.nodeId)?.writable();
   }
 
-  /** Ends the waiting for a node that has become suspect. It may still pass the publications on. */
+  /**
+   * Stops waiting for a node's answers while it is suspected. The node may still deliver the publications.
+   */
   suspect(session: Session, suspected: boolean): void {
     if (!suspected) return void this.#suspects.delete(session);
     this.#suspects.add(session);
@@ -309,13 +311,13 @@ export class Publisher implements LinkService {
     const { clock, memory, receivers, heard } = this.#context;
     const { audience, except, head } = copies.to;
     heard?.(audience, copies.data, head);
-    // The length of a copy for an SDK client. The copies for other clients are a little shorter.
+    // The memory that the message takes for one SDK client. For a plain client, it takes a little less.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     let accepted = 0;
     let unknown = 0;
     const done = (outcome: SendOutcome): void => {
       if (outcome !== "delivered") accepted--;
-      // This client stays connected and misses the message, so the publisher must be told.
+      // With `backpressure`, the client misses the message but stays connected, so the result must report it.
       if (outcome === "backpressure") unknown = 1;
     };
     const passOn = (connections: Iterable<Receiver>): Published | Promise<Published> => {
@@ -327,12 +329,12 @@ export class Publisher implements LinkService {
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
           accepted++;
           const copy = copies.for(outbox.sink);
-          // The copy has no deadline: the publisher is told now that this connection gets the message.
+          // Sent without a deadline, because the result already counts this connection as a receiver.
           outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, done);
         } else (waiting ??= []).push(connection);
       }
-      // Clients that subscribe from now on do not get the message. Otherwise, a client that reconnects could get
-      // it twice.
+      // Retries only the remaining connections. If the audience were looked up again, a client that has
+      // reconnected in the meantime could get the message twice.
       if (waiting !== undefined) return sleep(clock, PAUSE_MS).then(() => passOn(waiting));
       return { connections: accepted, unknown };
     };

@@ -41,9 +41,9 @@ export class RememberedMessages {
   }
 
   /**
-   * Must be called before a message is sent. If it returns a function, the caller must send the message and
-   * pass the answer to that function. If it returns undefined, the message has arrived or is being sent. The
-   * caller must not send it, and `attempt` gets the answer.
+   * Must be called before a message is sent. If this method returns a function, the caller must send the
+   * message and pass the answer to that function. If it returns undefined, the message is a duplicate of one
+   * that has arrived or is being sent. The caller must then send nothing, and `attempt` gets the answer.
    */
   begin(handle: number, messageId: string, attempt: Attempt): ((answer: Answer) => void) | undefined {
     const key = `${handle} ${messageId}`;

@@ -210,8 +210,8 @@ export class ClusterRouter implements LinkService {
     let denied: number | undefined;
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
-      // If the owner has answered that the connection is gone, asks again only if there is a later
-      // registration. Without this condition, the loop might never end.
+      // Gives up if the directory still returns the route whose owner has just answered that the connection
+      // is gone. Asking that owner again could loop forever.
       if (route === undefined || route.stamp === denied) return false;
       const { nodeId, handle } = route;
       if (route.local) return this.#local.close(handle, code, reason);

@@ -22,7 +22,7 @@ const CONNECTING = 0;
  */
 export interface AcceptorOptions extends ClientOptions, ClientHandlers {}
 
-/** The request with which a client has asked for its WebSocket: a standard Request, or one of `node:http`. */
+/** The client's upgrade request: a standard Request, or a request of `node:http`. */
 export interface Handshake {
   readonly url?: string | undefined;
   readonly headers: Headers | Readonly<Record<string, string | readonly string[] | undefined>>;
@@ -66,8 +66,8 @@ export function acceptor(
     { url, remote, offer }: ReadHandshake,
     identity: Identity | null,
   ): void => {
-    // On Deno and Bun, the socket does not show which protocol the application has accepted. This code then
-    // assumes that it is the first one that the client has offered.
+    // On Deno and Bun, the socket does not show which protocol the application has accepted. The client's
+    // first offer is assumed instead.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
     const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk };
     const wished = new URL(url).searchParams.get("id");
@@ -82,7 +82,7 @@ export function acceptor(
   };
   return (webSocket, handshake, identity = {}) => {
     if (typeof webSocket !== "object" || webSocket === null || !("send" in webSocket)) {
-      throw new FlotillaError("invalid-option", `cannot accept ${shown(webSocket)}: it is no WebSocket`);
+      throw new FlotillaError("invalid-option", `cannot accept ${shown(webSocket)}: it is not a WebSocket`);
     }
     const read = readHandshake(handshake);
     // On Deno, a socket opens when the response has been sent.

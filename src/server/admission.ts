@@ -132,7 +132,8 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   const names = Object.keys(identity);
-  // `{}` is an identity, and so is an object with getters. `[]` and a `Response` have no keys either, but are not.
+  // An object without own keys is an identity if it is `{}` or inherits a property of `Identity`, such as a
+  // getter. This excludes `[]` and a `Response`.
   const isIdentity = names.length > 0
     ? names.some((name) => IDENTITY_NAMES.includes(name))
     : isPlainObject(identity) || IDENTITY_NAMES.some((name) => name in identity);
@@ -145,7 +146,7 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
   }
   const { connectionId = randomId(serving.random), expiresAt = Infinity } = identity;
   if (!isConnectionId(connectionId)) {
-    serving.logger.error("refused a client: its identity has a wrong connectionId", {
+    serving.logger.error("refused a client: its identity has an invalid connectionId", {
       connectionId: shown(connectionId),
       rule: CONNECTION_ID_RULE,
     });
@@ -153,7 +154,7 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
   }
   const problem = problemOf(identity);
   if (problem !== undefined) {
-    serving.logger.error("refused a client: its identity is wrong", { connectionId, reason: problem });
+    serving.logger.error("refused a client: its identity is invalid", { connectionId, reason: problem });
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   const now = serving.clock.wallTime();
@@ -161,7 +162,7 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
   // number looks like a time in January 1970.
   const isInSeconds = expiresAt > 0 && expiresAt < now / 100;
   if (typeof expiresAt !== "number" || Number.isNaN(expiresAt) || isInSeconds) {
-    serving.logger.error("refused a client: its identity has a wrong expiresAt", {
+    serving.logger.error("refused a client: its identity has an invalid expiresAt", {
       expiresAt: shown(expiresAt),
       rule:
         "it must be a number of milliseconds since the Unix epoch, such as 1_000 * exp of a JSON Web Token",

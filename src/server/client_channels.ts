@@ -9,7 +9,10 @@ import { ClientRights, hasCode, VERBS } from "./client_rights.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
 
-/** A client's wish to be in a channel. All its requests to subscribe share it, until it leaves or is removed. */
+/**
+ * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
+ * the client leaves the channel or is removed.
+ */
 interface Wish {
   /** Whether the client wants to know who joins and leaves. */
   presence: boolean;
@@ -23,7 +26,10 @@ export class ClientChannels {
   readonly #connectionId: string;
   readonly #sink: ConnectionSink;
   readonly #rights: ClientRights;
-  /** The checks for which publications wait, by channel. Undefined until the client publishes, to save memory. */
+  /**
+   * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
+   * memory.
+   */
   #publishChecks: Map<string, Promise<unknown>> | undefined;
   /** By channel: resolves when the next request for the members may start. Undefined until the client asks. */
   #listings: Map<string, Promise<void>> | undefined;
@@ -115,11 +121,12 @@ export class ClientChannels {
    * even if it was before.
    */
   async subscribe(channel: string, presence = false): Promise<void> {
-    // Checked first, because `#unsubscribe` must not get other values than text.
+    // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
     const request = ++wish.requests;
-    // A client gets `join` and `leave` until it leaves the channel, so it needs the right for as long.
+    // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel. So
+    // it still needs the presence right after a later request without presence.
     wish.presence ||= presence;
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
@@ -160,8 +167,9 @@ export class ClientChannels {
 
   /**
    * Must be called when the client has new credentials. Subscribes the client to the channels that only the new
-   * identity lists, and ends subscriptions that the client may no longer have. If `authorize` fails, closes the
-   * connection. The SDK then reconnects and keeps trying to subscribe, which it would not do after a removal.
+   * identity lists, and ends subscriptions that are no longer allowed. If `authorize` throws or times out,
+   * closes the connection, so that the SDK reconnects and subscribes again. The SDK would not retry if the
+   * client were only removed from the channel.
    */
   async renewed(identity: Identity): Promise<void> {
     for (const channel of this.#rights.renew(identity)) this.#wishFor(channel);
@@ -177,7 +185,10 @@ export class ClientChannels {
     }
   }
 
-  /** Publications in one channel share a running check, so they stay in order if `authorize` is asked again. */
+  /**
+   * Checks the right to publish. Publications in one channel wait for the same pending check, so they stay in
+   * order even if `authorize` has to be asked again.
+   */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();
     let check = checks.get(channel);

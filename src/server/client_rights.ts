@@ -79,12 +79,13 @@ export class ClientRights {
       if (this.#rights.size > RIGHTS_MAX) this.#rights.delete(this.#rights.keys().next().value as string);
       try {
         const granted = await right;
-        // If rights were taken back in the meantime, this one may be among them.
+        // If any right was revoked during the wait, `granted` may be stale, so the loop checks again.
         if (this.#revocations === revocations) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
-        // If the client has new credentials by now, a refusal does not count. A failure always counts. Otherwise,
-        // frequent renewals would keep a client subscribed for as long as `authorize` hangs.
+        // If `authorize` refused credentials that have since been renewed, the loop asks again. An error or
+        // timeout of `authorize` is never retried: with retries, a client that renews often would stay
+        // subscribed for as long as `authorize` hangs.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
     }

@@ -465,8 +465,8 @@ function asError(thrown: unknown): FlotillaError {
 }
 
 /**
- * Returns `url` if a redirect must repeat its query. Returns undefined if the query only has an `id`, which
- * every redirect contains anyway.
+ * Returns `url` if its query has parameters that a redirect must keep, and undefined otherwise. Ignores the
+ * parameter `id`, which redirects contain anyway.
  */
 function urlToRepeat(url: string): string | undefined {
   return [...new URL(url).searchParams.keys()].some((name) => name !== "id") ? url : undefined;

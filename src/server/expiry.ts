@@ -13,8 +13,8 @@ import type { Identity, Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The shortest pause between two requests for new credentials, in ms. If only a shorter pause is possible, the
- * client is not asked again.
+ * The shortest pause between two requests for new credentials, in ms. If the credentials expire too soon for
+ * this pause, the client is not asked again.
  */
 const RENEW_MS_MIN = 20;
 
@@ -34,11 +34,11 @@ export interface Authorization {
 }
 
 /**
- * Closes a client with 4001 when its authorization expires, and passes all events to the `events` of the client.
+ * Closes a client with 4001 when its authorization expires, and forwards all socket events to `events`.
  *
- * Before that, SDK clients are asked for new credentials and send the parameters that their option `query`
- * returns. `authenticate` then gets the request of the handshake again, with these parameters in its URL. If
- * it accepts them, the connection stays open.
+ * Before the expiry, SDK clients are asked for new credentials and send the parameters that their option
+ * `query` returns. `authenticate` then gets the request of the handshake again, with these parameters in its
+ * URL. If it accepts them, the connection stays open.
  */
 export class Expiry implements SocketEvents {
   readonly #events: SocketEvents;
@@ -114,7 +114,7 @@ export class Expiry implements SocketEvents {
     const admission = await identify?.(new Request(renewed.href, { headers }));
     if (this.#ended || !admission?.admitted) return;
     if (!admission.hasRandomId && admission.connectionId !== connectionId) return;
-    // The connection belongs to a user as long as it is open.
+    // The user of an open connection must not change.
     if (admission.identity.userId !== identity.userId) return;
     this.#expiresAt = admission.expiresAt;
     this.#authorization.renewed(admission.identity);

@@ -23,9 +23,9 @@ import {
 const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
 /**
  * How many handshakes of strangers (who do not know the cluster's secret) may reach the route: a few at once,
- * and then one a second. All others are refused earlier, which takes much less processor time. Without this
- * limit, nodes of this cluster would have to wait behind the strangers, and their attempts to connect would
- * time out.
+ * and then one a second. Further strangers are refused before routing, which takes much less processor time.
+ * Without this limit, nodes of this cluster would have to wait behind the strangers, and their attempts to
+ * connect would time out.
  */
 const ROUTED_STRANGERS = { burst: EXPLANATIONS.burst, perSecond: 1 };
 /**

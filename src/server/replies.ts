@@ -31,7 +31,7 @@ export class Replies {
   /** The remembered replies, oldest first. */
   readonly #replies = new Map<string, Remembered>();
   #bytes = 0;
-  /** `#replies` has the reply to every request that has arrived after this time. */
+  /** If a request arrived after this time, its reply is still in `#replies`. */
   #completeSince: number;
 
   constructor(clock: Pick<Clock, "now">) {

@@ -162,7 +162,7 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
 
 /**
  * Returns the problems of a node that can still serve its clients. The status stays 200 despite these
- * problems, because a restart or another node would not help. Strangers can read this, so the details are
+ * problems, because a restart or another node would not help. The warnings are public, so the details are
  * only in `/api/cluster`.
  */
 function warningsOf(cluster: ServedCluster): { readonly warnings?: readonly string[] } {

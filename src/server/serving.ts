@@ -50,9 +50,8 @@ export interface Serving {
   clientFrame(connectionId: string, frame: Bytes): void;
   /**
    * Waits for `frame`, the reply to a request, and sends it to the SDK client on `sink`. Until then, the client
-   * is not moved to another node. Resolves when the frame was sent or the client has gone. If too much is
-   * already waiting for the client, the reply waits until there is room. A long reply is then replaced by a
-   * short error.
+   * is not moved to another node. Resolves when the frame was sent or the client has gone. If the client's
+   * queue is full, a short reply waits for room, and a long reply is replaced by an error.
    */
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
   /**

@@ -1,6 +1,6 @@
 import type { Clock } from "../lib/clock.ts";
 
-/** How long functions of the application that decide about a client may take, in milliseconds. */
+/** How long `authenticate` and `authorize` may take, in milliseconds. */
 const DECISION_MS_MAX = 10_000;
 
 /** Calls `decide`. Rejects if it throws or takes too long. */

@@ -7,9 +7,9 @@ const BATCH_MAX = 1_000;
 const BATCH_BYTES_MAX = 1_048_576;
 
 /**
- * Passes the acknowledgements of this server's clients on to the server that waits for them. While `send` has not
- * settled, further ones wait, and then travel together. Thousands of clients may answer at the same moment, and a
- * node accepts only a limited number of requests at once.
+ * Passes the acknowledgements of this server's clients on to the server that waits for them. Acknowledgements
+ * that arrive while `send` is pending are batched, because thousands of clients may answer at the same
+ * moment, and a node accepts only a limited number of requests at once.
  */
 export class Acknowledgements {
   readonly #send: (values: readonly Bytes[]) => Promise<unknown>;
@@ -25,7 +25,8 @@ export class Acknowledgements {
     try {
       this.#waiting.push(encodeValue(value));
     } catch {
-      // A client can send a value that is nested too deeply. It counts as a client that has not answered.
+      // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as
+      // missing.
       return;
     }
     if (!this.#isSending) void this.#sendAll();

@@ -9,7 +9,9 @@ import { decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for answers of other servers if the application sets no timeout. */
 const ANSWER_MS = 5_000;
-/** A node answers when its servers have answered, or have had `ANSWER_MS`. Its answer then needs a moment. */
+/**
+ * Extra time for a node's answer to arrive, because that node may itself wait `ANSWER_MS` for its servers.
+ */
 const ARRIVAL_MS = 500;
 
 /** The parts of a namespace of Socket.IO that the adapter uses. */
@@ -32,15 +34,16 @@ export type Message =
   | { readonly type: "join" | "leave"; readonly rooms: string[]; readonly to: Target }
   | { readonly type: "disconnect"; readonly close: boolean; readonly to: Target }
   | { readonly type: "emit"; readonly args: readonly unknown[] }
-  /** Answered with `ServerAnswer`. */
+  /** The receiver answers with a `ServerAnswer`. */
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
-   * Answered with the number of clients. Their acknowledgements are then sent in requests with the name `acks`.
+   * The receiver answers with the number of clients that got the event. It later forwards their
+   * acknowledgements in node requests; `acks` holds the name of these requests.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
-  /** Answered with a list of `RemoteSocket`, each in the form that `encodeValue()` returns. */
+  /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
   | { readonly type: "fetch"; readonly to: Target }
-  /** Answered with true. */
+  /** The receiver answers with `true`. */
   | { readonly type: "count" };
 
 /** How a server has acknowledged an event. `value` comes from its listener. */
@@ -67,7 +70,9 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   #isClosed = false;
   /** Functions that end the waiting for acknowledgements. Called when this server closes. */
   readonly #waits = new Set<() => void>();
-  /** The number of servers that got the broadcast of which Socket.IO is just counting the acknowledgements. */
+  /**
+   * How many servers got the current broadcast. Set only briefly, for Socket.IO's call of `serverCount()`.
+   */
   #reached: Promise<number> | undefined;
 
   constructor(namespace: SocketIoNamespace, cluster: AdapterCluster, servers: LocalServers<Message>) {
@@ -76,7 +81,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     this.#events = namespace;
     this.#cluster = cluster;
     this.#servers = servers;
-    // This cannot wait for `init()`, which Socket.IO 4.8.1 and older never call.
+    // Joins here and not in `init()`, because Socket.IO 4.8.1 and older never call `init()`.
     this.#id = servers.join(this);
   }
 
@@ -86,7 +91,10 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     for (const end of this.#waits) end();
   }
 
-  /** Socket.IO does not tell its adapters that a closed server was attached again. Only a new socket shows it. */
+  /**
+   * Also rejoins the other servers if this server was closed and then attached again. Socket.IO does not
+   * report that to its adapters, so a new socket is the only sign.
+   */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     if (this.#isClosed) this.#id = this.#servers.join(this);
     this.#isClosed = false;
@@ -123,8 +131,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   ): void {
     if (options.flags?.local === true) this.#reached = Promise.resolve(1);
     else this.#reached = this.#broadcastWithAck(packet, options, countClients, acknowledge);
-    // Socket.IO calls `serverCount()` right after this method. It must get the number of servers that were really
-    // asked, because it waits until so many have called `countClients`.
+    // Socket.IO calls `serverCount()` right after this method, and waits for that many calls of
+    // `countClients`. So `serverCount()` must return the number of servers that were really asked.
     queueMicrotask(() => this.#reached = undefined);
     super.broadcastWithAck(packet, options, countClients, acknowledge);
   }
@@ -227,7 +235,10 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     }
   }
 
-  /** Sends an event to this server's clients, and their acknowledgements to `nodeId`. Returns the number of clients. */
+  /**
+   * Sends an event to this server's clients, and forwards their acknowledgements to `nodeId`. Returns the
+   * number of clients.
+   */
   #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
     const acknowledgements = new Acknowledgements((values) =>
@@ -235,7 +246,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     );
     const end = this.#wait(timeoutOf(to.flags), () => {
       if (missing === 0 || !("id" in packet)) return;
-      // Socket.IO does this only on the server that has emitted the event.
+      // Removes the callbacks of missing acknowledgements. Socket.IO removes them only on the server that has
+      // emitted the event.
       for (const socket of this.nsp.sockets.values()) socket.acks.delete(packet.id);
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
@@ -283,7 +295,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   }
 }
 
-/** Returns the number of servers, including this one. Silent nodes count as one server each. */
+/** Returns the number of servers, including this one. A node that has not answered counts as one server. */
 function serversIn({ answers, silent }: Answers<unknown>): number {
   return 1 + answers.length + silent;
 }

@@ -8,13 +8,15 @@ import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
-/** The name of the requests between nodes that carry all messages between Socket.IO servers. */
+/** Socket.IO servers send all messages to each other in node requests with this name. */
 const REQUEST = "socket.io";
-/** A batch with more bytes is sent at once. Smaller ones are sent when the code that emits has run. */
+/**
+ * A batch is sent at once when it exceeds this many bytes. A smaller batch is usually sent in a microtask.
+ */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
- * While this many requests are in flight, a batch collects messages for `BUSY_BATCH_MS`. Otherwise, a loop that
- * awaits after each event would make more requests than a node accepts.
+ * While this many requests are in flight, a batch collects messages for `BUSY_BATCH_MS`. Without this delay,
+ * a loop that awaits after each event would make more requests than a node accepts.
  */
 const BUSY_REQUESTS = 1_000;
 const BUSY_BATCH_MS = 1;
@@ -24,8 +26,8 @@ const BUSY_BATCH_MS = 1;
  */
 const DELIVERY_MS = 60_000;
 /**
- * How many bytes may be on their way to other nodes. Only reached while a new node waits for the others: after
- * that, the cluster's own limit for each node (`waitingBytesMax`) is lower.
+ * How many bytes may be in flight to other nodes. This limit matters only while a new node waits for its
+ * peers. Later, the cluster's lower limit for each node (`waitingBytesMax`) is reached first.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 
@@ -104,7 +106,7 @@ export class LocalServers<Message> {
   /** Sends a message to the same namespace of all other servers. Throws if the message cannot be encoded. */
   tell(sender: string, namespace: string, message: Message): void {
     const encoded = encodeValue(message);
-    // Nodes may refuse a very long message. It travels alone, so that they get the others.
+    // A very long message gets its own batch, so that no other message is lost if a node refuses it.
     if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
     this.#batch.push([sender, namespace, encoded]);
     this.#batchBytes += encoded.byteLength;
@@ -167,7 +169,7 @@ export class LocalServers<Message> {
     }
   }
 
-  /** Handles a batch of a node. Returns the answers of all members that have one. */
+  /** Passes a batch of messages from node `nodeId` to the local namespaces. Returns their answers, if any. */
   async #receive(data: string | Bytes, nodeId: string): Promise<string | Bytes> {
     if (typeof data === "string") {
       throw new FlotillaError("malformed", "cannot read a message of Socket.IO: it is text and not a batch");
@@ -180,7 +182,7 @@ export class LocalServers<Message> {
         try {
           answers.push(member.receive(decodeValue(message) as Message, nodeId));
         } catch (thrown) {
-          // The other messages of the batch must not be lost. The cluster logs the error.
+          // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);
         }
       }
@@ -191,7 +193,9 @@ export class LocalServers<Message> {
   }
 }
 
-/** Whether a node has servers that may not have got a message, or have not answered it. */
+/**
+ * Whether `reply` means that the node's Socket.IO servers may have missed the message or failed to answer.
+ */
 function isFailure(reply: Reply): reply is FlotillaError {
   // A node without Socket.IO answers `unsupported`. The servers of a lost node are gone.
   return reply instanceof FlotillaError && reply.code !== "unsupported" && reply.code !== "node-lost";

@@ -1,6 +1,6 @@
 /**
- * Makes several Socket.IO servers one, without Redis: the adapter sends what concerns the clients of other servers
- * through a cluster of Flotilla.
+ * Lets several Socket.IO servers work as one, without Redis. The adapter reaches the clients of other servers
+ * through a Flotilla cluster.
  *
  * ```ts
  * const io = new Server(httpServer, { adapter: createAdapter(cluster) });

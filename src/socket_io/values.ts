@@ -52,7 +52,7 @@ function detach(value: unknown, path: (string | number)[], attachments: Attachme
   return Object.fromEntries(Object.entries(plain).map(([key, each]) => [key, detachAt(key, each)]));
 }
 
-/** Returns what JSON has in place of an object with the method `toJSON`. A Buffer has it, too, but stays bytes. */
+/** Calls `toJSON()` if the value has this method, as `JSON.stringify()` does. Buffers are left unchanged. */
 function plainOf(value: unknown): unknown {
   if (typeof value !== "object" || value === null || isBytes(value)) return value;
   return "toJSON" in value && typeof value.toJSON === "function" ? value.toJSON() : value;

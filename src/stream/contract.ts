@@ -108,8 +108,8 @@ export interface StreamsOptions {
 }
 
 /**
- * The defaults of the options that only streams use. `ROUTER_DEFAULTS` has the defaults of the two other
- * options.
+ * The defaults of the options that only streams use. `ROUTER_DEFAULTS` has the defaults of `messageBytesMax`
+ * and `deliveryTimeoutMs`.
  */
 export const STREAM_DEFAULTS: Omit<StreamsOptions, "messageBytesMax" | "deliveryTimeoutMs"> = {
   streamWindowBytes: 1_048_576,

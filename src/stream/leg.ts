@@ -170,7 +170,8 @@ export class Leg {
   }
 
   /**
-   * Drops all refused frames. Returns the targets that have no outcome. Later reports about them are ignored.
+   * Drops the frames that wait for room in the lane. Returns the targets that have no outcome yet. Later
+   * reports about these targets are ignored.
    */
   #stop(): readonly number[] {
     const open = [...this.#open];

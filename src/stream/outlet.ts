@@ -42,7 +42,7 @@ export class Feed {
 }
 
 /**
- * Moves the data of all streams to one connection into its outbox. The streams take turns. The outbox only
+ * Feeds one connection's outbox with the data of all its streams. The streams take turns. The outbox only
  * holds a little of their data at a time, so messages to the client do not wait long, and the client does not
  * count as a slow consumer.
  */

@@ -384,9 +384,9 @@ export class Receiver implements TargetHost {
   }
 
   /**
-   * Must be called when the data that have arrived differ from those that were sent. Ends only this stream,
-   * and not the session: the link never changes bytes, so the application has probably changed them after its
-   * source had yielded them.
+   * Must be called when the received data differ from the sent data. Ends this stream, but not the session,
+   * because the link never changes bytes. The likely cause is that the application changed the bytes after
+   * its source had yielded them.
    */
   #corrupted(what: string): void {
     const cause = "were the bytes changed after the source had yielded them?";

@@ -224,7 +224,9 @@ export class FramedTarget extends Target {
     this.#frame(encodeEnd(this.#stream, ending.bytes, ending.checksum));
   }
 
-  /** When all frames have been sent to the client, progress means that its application reads them. */
+  /**
+   * While no frames are waiting to be sent, measures progress by how much the client's application has read.
+   */
   override mark(): number | undefined {
     if (!this.feed.idle) return super.mark();
     // Both bytes and chunks count as progress. The chunks matter when all of them are tiny or empty.

@@ -88,7 +88,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("an array in place of a name does not make the node remember more channels than a client may have", async () => {
+  test("a client cannot bypass connectionChannelsMax by sending an array as a channel name", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { connectionChannelsMax: 1 });
     const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});

@@ -81,7 +81,7 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("void").members())).toEqual([]);
   });
 
-  test("a publication that does not fit into the memory for clients waits, and reaches everybody who was subscribed exactly once", async () => {
+  test("a publication waits while the memory for clients is full, and then reaches each subscriber exactly once", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a, b } = it;
     const names = Array.from({ length: 20 }, (_, index) => `client-${index}`);
@@ -104,7 +104,7 @@ describe("channels", () => {
     expect(late.received).toEqual(texts.slice(1));
   });
 
-  test("a subscriber that stalls for ten seconds gets every publication that has counted it", async () => {
+  test("a subscriber that stalls for ten seconds still gets every message for which publish() counted it", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const bob = b.connect("bob", 0);
@@ -441,7 +441,7 @@ describe("members", () => {
     expect([left, await sim.settle(room.members())]).toEqual([["bob"], []]);
   });
 
-  test("a node that listens to `leave` still lists a member at the moment when the member's node goes down", async () => {
+  test("during `nodedown`, members() still lists the members of the lost node if there is a `leave` listener", async () => {
     const sim = new SimCluster(1);
     const options = { channels: { room: { presence: true } } };
     const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
@@ -474,7 +474,7 @@ describe("members", () => {
     expect(joined).toEqual(["ann"]);
   });
 
-  test("a client that a listener of `join` removes has joined and then left, and no longer sees who joins", async () => {
+  test("if a `join` listener removes the client, `leave` follows `join`, and the client sees no later joins", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -653,7 +653,7 @@ describe("a node that does not answer", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("x"))).toEqual({ connections: 1, unknown: 1 });
   });
 
-  test("publish() waits for a silent node only until the node is suspect, and then no longer", async () => {
+  test("publish() stops waiting for a silent node once the node is suspect, and later calls do not wait for it", async () => {
     await using it = await world();
     const { sim, a, c } = it;
     c.connect("cat");
@@ -668,7 +668,7 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
-  test("SDK clients learn that they may have missed publications when two nodes can reach each other again", async () => {
+  test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const [alice, bob] = [a.connectSdk("alice"), a.connectSdk("bob")];
@@ -711,7 +711,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     expect(events).toEqual([]);
   });
 
-  test("add() subscribes a client that moves at the same moment on its new node", async () => {
+  test("add() takes effect on the new node of a client that is just moving", async () => {
     await using it = await moving();
     const { sim, c } = it;
     const news = c.cluster.channel("news");
@@ -719,7 +719,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     expect(await sim.settle(news.publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
-  test("remove() also removes a client that moves at the same moment on its new node", async () => {
+  test("remove() takes effect on the new node of a client that is just moving", async () => {
     await using it = await moving();
     const { sim, b, c } = it;
     const joined = b.cluster.channel("room:1").add("alice");

@@ -187,7 +187,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client whose subscribe() crosses a server's remove() is not subscribed afterwards", async () => {
+  test("a client ends up unsubscribed if a server calls remove() while the client's subscribe() is in flight", async () => {
     const ann = await sdk(a, "user=ann");
     const room = a.cluster.channel("crossing");
     await room.add(ann.connectionId);
@@ -198,7 +198,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("the reply to subscribe() does not overtake a removal that a new client still holds back", async () => {
+  test("a new client handles a buffered removal before a later reply to subscribe()", async () => {
     decide = () => true;
     // The client holds back its first events until this clock advances.
     const clock = new SimClock();

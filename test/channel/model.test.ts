@@ -2,8 +2,8 @@
  * Checks the guarantees of channels in a simulated cluster, with partitions, broken paths, crashes, and
  * members that come and go:
  * - A publication reaches every subscriber that stays connected. There are two exceptions: `publish` reports
- *   that a node did not answer (`unknown`), or one of the nodes of the publisher and the subscriber did not
- *   see the other one as up.
+ *   that a node did not answer (`unknown`), or the publisher's node and the subscriber's node did not both
+ *   see each other as up.
  * - No subscriber gets a publication twice. The publications of one node arrive in order.
  * - `publish` never reports a higher number of `connections` than the number that got the message.
  * - When the network is whole again, all nodes know the same channels and members.

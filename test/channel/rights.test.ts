@@ -80,7 +80,7 @@ describe("a client", () => {
     expect([await it.sim.settle(first), await it.members("news")]).toEqual(["handler-failed", ["alice"]]);
   });
 
-  test("a removed client does not get back in with a right that an unfinished request got earlier", async () => {
+  test("a pending request does not resubscribe a removed client with a right granted before the removal", async () => {
     const maySee = Promise.withResolvers<boolean>();
     const mayReturn = Promise.withResolvers<boolean>();
     const answers = [true];
@@ -98,7 +98,7 @@ describe("a client", () => {
     expect(await second).toBe("unauthorized");
   });
 
-  test("a client that may not see who joins, and asks for that, is no longer subscribed", async () => {
+  test("a client loses its subscription if it asks for presence without having that right", async () => {
     await using it = await world(({ action }) => action === "subscribe");
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1" }));
     expect(await codeOf(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }))).toBe(
@@ -107,7 +107,7 @@ describe("a client", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a client that uses more channels at once than the node remembers gets every answer", async () => {
+  test("a client gets every answer even if its concurrent requests need more rights than the node can cache", async () => {
     const asked: string[] = [];
     await using it = await world(async ({ name }) => {
       asked.push(name);
@@ -166,7 +166,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("new credentials that are refused after the client has gone do no harm to its next connection", async () => {
+  test("a late refusal of a closed connection's new credentials does not affect the client's next connection", async () => {
     const answers = [Promise.resolve(true)];
     await using it = await world(() => answers.shift() ?? Promise.resolve(false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -183,7 +183,7 @@ describe("new credentials", () => {
     expect([await it.members("news"), next.closedWith]).toEqual([["alice"], undefined]);
   });
 
-  test("new credentials subscribe the client to the channels that they list, and end the others", async () => {
+  test("new credentials subscribe the client to the channels that they list, and unsubscribe it from those they no longer list", async () => {
     await using it = await world(() => false, { channels: { old: {}, both: {} } });
     for (const name of ["old", "both"]) await it.sim.settle(it.channels.subscribe(name));
     await it.sim.settle(it.channels.renewed({ channels: { both: {}, new: { info: 1 } } }));
@@ -238,7 +238,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("a client that may no longer see who joins is removed, also if credentials in between have listed the channel", async () => {
+  test("a client that loses the presence right is removed, even if its previous credentials listed the channel", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
@@ -248,7 +248,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a client that may no longer see who joins is removed, also if it has subscribed again without presence", async () => {
+  test("a client that loses the presence right is removed, even if it has subscribed again without presence", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.channels.subscribe("room:1", true));
@@ -258,7 +258,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a refusal ends the subscription, however often the client is removed from another channel", async () => {
+  test("a refusal by authorize ends a subscription even while the client is repeatedly removed from another channel", async () => {
     const answers = [true];
     await using it = await world(() => answers.shift() ?? sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));

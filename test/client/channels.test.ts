@@ -31,7 +31,7 @@ async function accept(socket: () => FakeSocket | undefined, count = 1): Promise<
 }
 
 describe("subscribe()", () => {
-  test("a subscription without a connection takes effect on the next connection", async () => {
+  test("if subscribe() is called while the client is disconnected, it takes effect on the next connection", async () => {
     const node = new FakeNode();
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
     const disconnected = new Promise((resolve) => client.on("disconnect", resolve));
@@ -43,7 +43,7 @@ describe("subscribe()", () => {
     client.close();
   });
 
-  test("a subscription while the node shuts down takes effect on the next node", async () => {
+  test("if subscribe() is called while the node shuts down, it takes effect on the next node", async () => {
     const node = new FakeNode();
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
     const [first] = node.sockets;
@@ -58,7 +58,7 @@ describe("subscribe()", () => {
     client.close();
   });
 
-  test("subscribe() rejects when the client ends, and afterwards", async () => {
+  test("pending and later calls of subscribe() reject once the client has closed", async () => {
     const { client } = await connected();
     const room = client.channel("news");
     const subscribed = codeOf(room.subscribe());
@@ -93,7 +93,7 @@ describe("subscribe()", () => {
   });
 });
 
-test("a client that reconnects while the server cannot decide about its subscription asks again after a pause", async () => {
+test("a reconnected client retries its subscription after a pause if the node answers `handler-failed`", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
   const client = await node.connect({ clock, reconnect: true });
@@ -133,7 +133,7 @@ test("a client that begins to listen for members does not get the event `subscri
   client.close();
 });
 
-test("a client whose subscription fails leaves the channel if a later request may have subscribed it", async () => {
+test("a client unsubscribes after subscribe() has failed, in case a second pending request succeeds", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const subscribed = codeOf(room.subscribe());
@@ -166,7 +166,7 @@ describe("repeated publications", () => {
     client.close();
   });
 
-  test("a client that has heard too many publishing nodes forgets the one that has been silent longest", async () => {
+  test("a client tracks a limited number of publishing nodes, and forgets the one that has been silent longest", async () => {
     const { client, socket, messages } = await connected();
     for (let origin = 1; origin <= ORIGINS_MAX; origin++) broadcast(socket, origin, 1);
     broadcast(socket, 1, 2);
@@ -187,7 +187,7 @@ test("a publication that is neither text nor a Uint8Array is refused", async () 
   expect([await Promise.all(codes), socket.frames]).toEqual([["invalid-option", "invalid-option"], []]);
 });
 
-test("a client whose subscription is not granted yet does not emit `subscribed` when two nodes meet again", async () => {
+test("a notice of missed publications does not emit `subscribed` while the subscription is still pending", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   let count = 0;

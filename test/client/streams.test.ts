@@ -80,7 +80,7 @@ describe("streams that arrive", () => {
     client.close();
   });
 
-  test("a stream is not mixed up with 200 other streams and messages", async () => {
+  test("200 streams arrive intact when their chunks are interleaved with each other and with messages", async () => {
     const { client, socket, streams, messages } = await connected();
     const sent = Array.from(
       { length: 200 },

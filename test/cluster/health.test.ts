@@ -42,7 +42,7 @@ describe("ConnectionHealth", () => {
     expect([stale(), stale()]).toEqual([[], []]);
   });
 
-  test("the health check reports a connection that came from the provider if the provider no longer has it", () => {
+  test("the health check reports a provider's connection as stale if the provider no longer has it", () => {
     const { connect, stale } = node();
     connect("a");
     connect("b", true);

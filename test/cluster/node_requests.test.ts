@@ -58,7 +58,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("a node that has just started asks all nodes, with the bytes as they were at the call", async () => {
+  test("requestNodes() on a new node sends the original bytes to all nodes, even if the caller changes them afterwards", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b, c]) cluster.onNodeRequest("echo", (data) => data);
     const d = await sim.node("d");
@@ -88,7 +88,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("a node that has no handler for a topic gets only one request for it, until it has a handler", async () => {
+  test("after a node has answered `unsupported`, it gets no more requests for that topic until it adds a handler", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b]) cluster.onNodeRequest("load", () => "1");
     let sentToC = 0;
@@ -139,7 +139,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("a node that asks itself does not wait longer than for another node", async () => {
+  test("timeoutMs and signal also apply to a request that a node sends to itself", async () => {
     const { sim, a } = await three();
     a.cluster.onNodeRequest("never", () => new Promise(() => {}));
     const ask = (options: { timeoutMs?: number; signal?: AbortSignal }): Promise<string> =>
@@ -233,7 +233,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("publications with and without timeoutMs arrive in order after the longest wait", async () => {
+  test("broadcasts with and without timeoutMs arrive in order after a new node has waited 5 s for a silent peer", async () => {
     const { sim, a, cluster } = await joining();
     const sink = a.connect("alice");
     await sim.settle(Promise.all([cluster.broadcast("1", { timeoutMs: 6_000 }), cluster.broadcast("2")]));

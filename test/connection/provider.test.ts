@@ -37,7 +37,7 @@ describe("DefaultConnectionProvider", () => {
     return webSocket;
   }
 
-  test("DefaultConnectionProvider sends over an application's socket, and the application still receives its messages", async () => {
+  test("DefaultConnectionProvider sends over an application's socket, and the application still receives incoming messages", async () => {
     const provider = new DefaultConnectionProvider(systemClock);
     const webSocket = await opened();
     const { binaryType } = webSocket;

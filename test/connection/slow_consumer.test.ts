@@ -65,7 +65,7 @@ describe("a message longer than the whole queue", () => {
     expect(fixture.counters.queuedBytes).toBe(0);
   });
 
-  test("under the policy `wait`, one message may be longer than the queue's limit, and the queue then still accepts later messages up to the limit", () => {
+  test("under the policy `wait`, the queue accepts one oversized message, plus further messages up to its limit", () => {
     const fixture = new Fixture(0, { ...options, slowConsumer: "wait" });
     fixture.send("x".repeat(5_000));
     for (let index = 0; index < 5; index++) fixture.send("x".repeat(200));

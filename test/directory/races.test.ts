@@ -88,7 +88,7 @@ describe("several nodes that claim one id", () => {
     expect(b.lost).toEqual([]);
   });
 
-  test("when a client reconnects to another node, this node becomes the client's owner, even if the clock of this node is 30 s slow", async () => {
+  test("when a client reconnects to another node, the new node becomes the owner even if its clock is 30 s behind", async () => {
     const it = world([30_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -106,7 +106,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("a claim wins against an earlier claim that was removed, even on nodes that do not know of the removal", async () => {
+  test("a new claim wins against a removed claim, even on nodes that have not learnt of the removal", async () => {
     const it = world([30_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -136,7 +136,7 @@ describe("several nodes that claim one id", () => {
     expect(a.directory.lookup("x")?.nodeId).toBe("b");
   });
 
-  test("when a client reconnects to another node, this node becomes the client's owner, even if the old node's clock is two days fast. That clock does not affect claims for other ids", async () => {
+  test("a client's new node becomes the owner even if the old node's clock is two days ahead, and stamps of other ids are unaffected", async () => {
     const it = world([172_800_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -152,7 +152,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("a claim with the latest possible stamp wins, and the losing node is informed only after its register() call has returned", async () => {
+  test("a claim with the maximum stamp beats a later register(), and the loss is reported only after that call has returned", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();

@@ -142,7 +142,7 @@ describe("falling behind", () => {
     expect(a.directory.stats().snapshotsSent).toBe(2);
   });
 
-  test("a peer that received nothing for a long time gets one snapshot, and the queue for it stays limited", async () => {
+  test("a peer that received nothing for a long time gets one snapshot, and the sender's queue stays bounded", async () => {
     const it = world([0, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();

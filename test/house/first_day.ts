@@ -32,7 +32,7 @@ import { TcpProxy } from "../support/tcp_proxy.ts";
 import { until as poll, within } from "../support/until.ts";
 import { answer, WORDS } from "../support/words.ts";
 
-/** Shorter than the default of `heartbeatTimeoutMs`, which is 25 s. */
+/** Time limit of `until()`. It is shorter than the default `heartbeatTimeoutMs` of 25 s. */
 const PATIENCE_MS = 15_000;
 const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> =>
   poll(what, condition, PATIENCE_MS);
@@ -48,7 +48,7 @@ interface StartedCluster extends AsyncDisposable {
 
 interface StartedNode extends StartedCluster {
   readonly port: number;
-  /** Where the HTTP API is. */
+  /** The URL of the node's HTTP API. */
   readonly url: string;
 }
 
@@ -76,7 +76,7 @@ async function startNode(
   };
 }
 
-/** Starts a node that connects to `peer`. Resolves when both nodes have met. */
+/** Starts a node and waits until it is connected to `peer`. */
 async function startPeer(
   peer: StartedNode,
   nodeId: string,
@@ -101,7 +101,7 @@ interface PlainClient extends Disposable {
   readonly closed: Promise<number>;
 }
 
-/** Connects a client without the SDK. Resolves when the client and the node know that it is connected. */
+/** Connects a client without the SDK. Resolves when both the client and the node see the connection. */
 async function openPlain(node: StartedNode, connectionId: string): Promise<PlainClient> {
   const socket = new WebSocket(urlOf(node, connectionId));
   const heard: string[] = [];
@@ -199,7 +199,10 @@ check("client.reconnect() replaces a dead connection at once", async () => {
   await until("the client gets messages", () => heard.length === 1);
 });
 
-/** Expects that the server echoes the messages of "alice", and that the cluster reaches this client. */
+/**
+ * Expects that the server echoes the messages of the client "alice", and that `cluster` can send to that
+ * client.
+ */
 async function expectEcho(cluster: ServableCluster, url: string): Promise<void> {
   await using alice = await connect(url);
   const heard: unknown[] = [];

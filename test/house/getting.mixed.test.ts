@@ -34,8 +34,8 @@ const TEST_TIMEOUT_MS = 60_000;
 const INSTALL_TIMEOUT_MS = 120_000;
 
 /**
- * How long a test with a page may take. After 25 s, the default of `heartbeatTimeoutMs`, a page replaces a
- * dead connection in any case. The tests expect this earlier, so their timeout is shorter.
+ * How long a test with a page may take. This must be less than the default `heartbeatTimeoutMs` of 25 s.
+ * After that time, a page replaces a dead connection anyway, so a test could pass for the wrong reason.
  */
 const PAGE_TIMEOUT_MS = 15_000;
 /** A page whose scripts can use the SDK. */
@@ -46,7 +46,7 @@ const PAGE = `<!doctype html>
   window.connect = connect;
 </script>`;
 
-/** The program that tries what a new user tries, and the files that it imports. */
+/** The program with a new user's first steps, followed by the files that it imports. */
 const FIRST_DAY = [
   "test/house/first_day.ts",
   "test/server/own_server.ts",
@@ -54,7 +54,7 @@ const FIRST_DAY = [
   "test/support/until.ts",
   "test/support/words.ts",
 ] as const;
-/** The titles of the checks in that program. */
+/** The titles of the checks in `first_day.ts`. */
 const CHECKS = [...textOf(FIRST_DAY[0]).matchAll(/^check\(\s*"(.+)",/gm)].map(([, title = ""]) => title);
 
 describe("the npm package", () => {
@@ -131,7 +131,7 @@ console.log(thrown instanceof FlotillaError, thrown.stack);
   );
 
   test.each(RUNTIMES)(
-    "on %s, a node fails to start if its broker's client is missing, and the error names the command to install it",
+    "on %s, a node fails to start without the client package for its broker, and the error gives the install command",
     async (runtime) => {
       const program = `import { createCluster } from "flotilla";
 const redisConnectionString = "redis://127.0.0.1:1", rabbitMQConnectionString = "amqp://127.0.0.1:1";
@@ -187,7 +187,7 @@ export default { fetch: () => new Response(typeof createCluster) };
   }, TEST_TIMEOUT_MS);
 
   test(
-    "the npm package has types for the client that compile in a project for browsers with the library es2022",
+    "the client types of the npm package compile in a browser project with `lib` set to es2022",
     async () => {
       const page = project.write("page.ts", `import { connect } from "flotilla/client";\nvoid connect;\n`);
       const options = ["--strict", "--noEmit", "--module", "esnext", "--moduleResolution", "bundler"];
@@ -205,7 +205,7 @@ export default { fetch: () => new Response(typeof createCluster) };
     beforeAll(() => shareSocketIo(project));
 
     test(
-      "the Socket.IO server of README.md runs on all runtimes at once, and their clients hear each other",
+      "the Socket.IO example of README.md runs on all runtimes at once, and clients of different servers get each other's messages",
       async () => {
         const example = userSnippets().find(({ code }) => code.includes('"flotilla/socket.io"'));
         const port = await freePort();
@@ -285,7 +285,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
     afterAll(() => browser[Symbol.asyncDispose]());
 
     test(
-      "the chat of README.md runs on all runtimes at once, and each page shows what was written in another one",
+      "the chat example of README.md runs on all runtimes at once, and each page shows the messages of the other pages",
       async () => {
         const port = await freePort();
         const program = project.write("chat/server.mjs", readmeSnippet("js", 0).replace("8080", `${port}`));
@@ -316,7 +316,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
     );
 
     test(
-      "each page of the room in README.md shows who joins and what the others write",
+      "in the rooms example of README.md, a page shows who joins and what the others write",
       async () => {
         const program = readmeSnippet("js", 1).replaceAll("8080", `${await freePort()}`);
         project.write("rooms.html", readmeSnippet("html", 1));
@@ -338,7 +338,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
       let cluster: ServableCluster;
       let proxy: TcpProxy;
       let url: string;
-      /** The messages of the page. */
+      /** The messages that the server has received from the page. */
       let heard: string[];
 
       beforeAll(async () => {
@@ -379,7 +379,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
         return opened;
       }
 
-      test("a page gets a model's answer word by word, with and without the SDK", async () => {
+      test("a page receives a streamed answer word by word, with and without the SDK", async () => {
         await using opened = await connected("{}");
         await opened.page.evaluate(`client.on("stream", async ({ readable }) => {
           for await (const word of readable.pipeThrough(new TextDecoderStream())) client.send(word);
@@ -399,7 +399,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
       }, PAGE_TIMEOUT_MS);
 
       test(
-        "a page replaces a dead connection after heartbeatTimeoutMs, and sends the messages of onConnect first",
+        "a page replaces a dead connection after heartbeatTimeoutMs, and sends messages from onConnect before queued messages",
         async () => {
           await using opened = await connected(
             `{ heartbeatTimeoutMs: 1_000, onConnect: ({ send }) => send("join") }`,

@@ -6,7 +6,7 @@ export interface Guard {
   readonly file: string;
   /** The code of the guard. It must occur exactly once in the file, on one line. */
   readonly guard: string;
-  /** The code that replaces `guard` and does not protect. */
+  /** The code that replaces `guard` to disable it. */
   readonly instead: string;
   readonly testFile: string;
   /** The title of the test that must fail. It should fail quickly, and not by a timeout. */
@@ -89,8 +89,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (this.#earlyBytes > this.windowBytes + FRAGMENT_BYTES_MAX) {",
     instead: "if (this.#earlyBytes === Infinity) {",
     testFile: "test/link/recovery.test.ts",
-    testName:
-      "a lane refuses a frame that is too long, and more fragments after a gap than its window allows",
+    testName: "a lane refuses oversized frames, and out-of-order fragments that exceed its window",
   },
   {
     harm: "unauthenticated sockets accumulate without limit",
@@ -142,7 +141,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "const isLate = this.clock.now() === Infinity + due;",
     testFile: "test/server/limits.test.ts",
     testName:
-      "clients may send fewer messages per second while the event loop is overloaded, and soon afterwards as many as before",
+      "the rate limit for clients' messages drops while the event loop is overloaded, and recovers soon afterwards",
   },
   {
     harm: "strangers take all file descriptors of a node",
@@ -210,7 +209,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (right !== undefined && covers(right, c.req)) return undefined;",
     instead: "if (right !== undefined) return undefined;",
     testFile: "test/server/api.test.ts",
-    testName: "each token of apiTokens allows either reading, sending or everything",
+    testName: "each token of apiTokens allows only the requests of its scope: `read`, `send` or `all`",
   },
   {
     harm: "clients take over the connections of others with ?id=",
@@ -328,7 +327,7 @@ const PROTECTIONS: readonly Guard[] = [
   },
 ];
 
-/** Lines that keep the guarantees of README.md. */
+/** Lines of code on which the guarantees in README.md depend. */
 const GUARANTEES: readonly Guard[] = [
   // --- Messages ---
   {
@@ -517,8 +516,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "this.#audiences.onReunion = () => this.#reportMissed();",
     instead: "",
     testFile: "test/channel/channels.test.ts",
-    testName:
-      "SDK clients learn that they may have missed publications when two nodes can reach each other again",
+    testName: "when a partition ends, subscribed SDK clients learn that they may have missed publications",
   },
   {
     harm: "a user with two pages joins twice",
@@ -664,7 +662,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/raft/storage/sqlite.test.ts",
     testName:
-      "without `mustSync`, a storage file still gets a new vote at once, but gets a new commit index only with the next change",
+      "without `mustSync`, a new vote is still written to the file at once, but a new commit index waits for the next change",
   },
 
   // --- Socket.IO ---

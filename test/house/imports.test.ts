@@ -9,7 +9,7 @@ interface Room {
   readonly room: string;
   /** The layers of the library ("rooms") from which this room may import. */
   readonly may: readonly string[];
-  /** Further rooms from which it may only import types, with `import type`. */
+  /** Further layers from which this layer may import types only, with `import type`. */
   readonly types?: readonly string[];
   readonly because: string;
 }
@@ -223,7 +223,7 @@ function importedFiles(file: string, kinds: readonly Import["kind"][]): string[]
 }
 
 describe("rooms (the layers of the library)", () => {
-  test("every module of the library belongs to a known room", () => {
+  test("every module of the library belongs to a known layer", () => {
     const known = ROOMS.map(({ room }) => room);
     expect(CORE.filter((file) => !known.includes(roomOf(file)))).toEqual([]);
   });

@@ -61,7 +61,7 @@ describe("packages", () => {
         .map(([, name = "", version = ""]) => ({ file, name, version }))
     );
     expect(new Set(found.map(({ name }) => name))).toEqual(new Set(Object.keys(allowed)));
-    // Deno accepts no specifier with several version ranges, so each source names only one of the ranges.
+    // package.json may allow several ranges (`a || b`). Deno rejects that form, so a source names only one.
     expect(found.filter(({ name, version }) => allowed[name]?.split(" || ").includes(version) !== true))
       .toEqual([]);
   });
@@ -70,7 +70,7 @@ describe("packages", () => {
     const source = filesUnder(["mod.ts", "src", "transports"], [".ts"]).map(textOf).join("");
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;
-    // Only applications with Socket.IO bundle the module that imports this package.
+    // This package needs no `try`: it is bundled only by applications that use Socket.IO, which installs it.
     const alwaysThere = ["socket.io-adapter"];
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {
@@ -89,7 +89,7 @@ describe("packages", () => {
   });
 });
 
-test("every module that package.json excludes from browsers exists", () => {
+test("the `browser` field of package.json names only existing modules", () => {
   const sources = Object.keys(manifest.browser).map((file) =>
     file.replace("./dist/", "").replace(/\.js$/, ".ts")
   );

@@ -1,4 +1,7 @@
-/** Using the sources without installing them from npm: from a URL, and in a fresh clone with only one runtime. */
+/**
+ * Tests the library without its npm package: imported from a URL, and in a fresh clone on a machine with only
+ * one runtime.
+ */
 import { describe, expect, test } from "bun:test";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
@@ -59,7 +62,7 @@ describe("importing from a URL", () => {
     expect(ran.output).not.toContain("build scripts");
     expect(ran.code).toBe(0);
     const adapter = programImportingAll({ [`http://${web.host}/src/socket_io/mod.ts`]: "createAdapter" });
-    // Socket.IO reads environment variables.
+    // `--allow-env` is needed because Socket.IO reads environment variables.
     expect((await run(adapter, "--allow-env")).output).toMatch(/^function$/m);
   }, TEST_TIMEOUT_MS);
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 
 describe("systemClock", () => {
-  test("systemClock fires a timer of 0 ms in a later turn of the event loop and never fires a cancelled timer, with and without setImmediate", async () => {
+  test("with and without setImmediate, systemClock fires a 0 ms timer in a later turn of the event loop, unless the timer is cancelled", async () => {
     const { setImmediate } = globalThis;
     const fired: string[] = [];
     for (const [name, immediate] of [["with", setImmediate], ["without", undefined]] as const) {

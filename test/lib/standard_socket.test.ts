@@ -13,8 +13,7 @@ class FakeWebSocket implements StandardWebSocket {
   readonly sent: (string | Bytes)[] = [];
   readonly closes: string[] = [];
   /**
-   * Returns whether `close()` accepts the code. For other codes `close()` throws, as it does on client
-   * sockets.
+   * Decides which codes `close()` accepts. Like a real client socket, this fake throws for all other codes.
    */
   isSendable: (code: number) => boolean = (code) => code === 1000 || code >= 3000;
   readonly #listeners = new Map<string, Set<(event: SocketEvent) => void>>();
@@ -117,7 +116,7 @@ describe("wrapWebSocket", () => {
     expect(lines).toEqual(["close 1006 "]);
   });
 
-  test("a wrapped WebSocket is terminated 5 s after close(), but with `sendsAll` only when it has sent no bytes for 5 s", async () => {
+  test("a wrapped WebSocket is terminated 5 s after close(); with `sendsAll`, only after 5 s without progress in sending", async () => {
     for (const sendsAll of [true, false]) {
       const { clock, ws, lines, socket } = wrapped({ drain() {} }, sendsAll);
       socket.send(new Uint8Array(1_000));

@@ -125,7 +125,7 @@ describe("handshakes", () => {
     await sim.stop();
   });
 
-  test("handshakes between two nodes soon lead to a session, even if packets that announce the peer keep arriving", async () => {
+  test("two nodes soon complete a handshake, even if `announce` packets keep arriving", async () => {
     const sim = new SimLinks(8, { faults: { latencyMs: 5 }, hints: false });
     const [a, b] = [sim.node("a"), sim.node("b")];
     sim.hub.tap(({ packet }) => packet[0] !== PACKET.announce);
@@ -138,7 +138,7 @@ describe("handshakes", () => {
     await sim.stop();
   });
 
-  test("handshakes between two nodes are repeated only after pauses, even if a broker returns every packet to its sender at once", async () => {
+  test("a node pauses between handshake attempts, even if the broker at once reports every packet as undeliverable", async () => {
     const clock = new SimClock({ pending: pendingCrypto });
     const random = seededRandom(1);
     const transport = new MemoryHub({ clock, random, faults: {} }).transport("a");
@@ -198,7 +198,7 @@ describe("a node that has restarted", () => {
     const sim = new SimLinks(5, { faults: { latencyMs: 1 } });
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
-    // The last packets of the old run arrive one by one over the next seconds.
+    // The last packets that node b sends before its restart arrive spread over the next seconds.
     sim.hub.setFaults({ latencyMs: 200, jitterMs: 3_000 }, "b", "a");
     const session = b.links.session("a");
     for (let index = 0; index < 60; index++) {

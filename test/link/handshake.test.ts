@@ -70,7 +70,7 @@ describe("the handshake", () => {
     await sim.stop();
   });
 
-  test("a node accepts a restarted peer after one probe to the peer's former run has got no answer", async () => {
+  test("a node accepts a restarted peer after one unanswered probe to the peer's old process", async () => {
     const sim = new SimLinks(4);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

@@ -17,47 +17,54 @@ const choose = <Item>(random: Random, items: readonly Item[]): Item =>
   items[randomBelow(random, items.length)] as Item;
 
 describe("packets that were changed on their way", () => {
-  test("changed packets are ignored: sessions continue, and only correct frames are delivered", async () => {
-    const packets = scale(50_000, 1_000_000);
-    const seed = firstSeed(11);
-    const random = seededRandom(seed);
-    const sim = new SimLinks(seed, { faults: { latencyMs: 1 } });
-    const [a, b] = [sim.node("a"), sim.node("b")];
-    const recorded: { from: string; to: string; packet: Bytes }[] = [];
-    sim.hub.tap(({ from, to, packet }) => {
-      // Stores a random sample of all packets so far. The test sends changed copies of them later.
-      const entry = { from, to, packet: packet.slice() };
-      if (recorded.length < 1_000) recorded.push(entry);
-      else recorded[randomBelow(random, recorded.length)] = entry;
-    });
-    await sim.meet(a, b);
-    const sessions = [a.links.session("b"), b.links.session("a")];
-    const got: number[] = [];
-    b.onFrame = (_session, _lane, payload) => void got.push(numberOf(payload));
-    let sent = 0;
-    for (let injected = 0; injected < packets;) {
-      for (; injected % BATCH !== BATCH - 1; injected++) {
-        const { from, to, packet } = choose(random, recorded);
-        const changes = Array.from({ length: randomBelow(random, 4) }, () => randomBelow(random, 1_000_000));
-        const claimed = random.float() < 0.1 ? choose(random, ["a", "b", "c", ""]) : from;
-        sim.hub.inject(claimed, random.float() < 0.1 ? from : to, mutated(packet, changes));
+  test(
+    "corrupted packets are ignored: sessions continue, and only correct frames are delivered",
+    async () => {
+      const packets = scale(50_000, 1_000_000);
+      const seed = firstSeed(11);
+      const random = seededRandom(seed);
+      const sim = new SimLinks(seed, { faults: { latencyMs: 1 } });
+      const [a, b] = [sim.node("a"), sim.node("b")];
+      const recorded: { from: string; to: string; packet: Bytes }[] = [];
+      sim.hub.tap(({ from, to, packet }) => {
+        // Stores a random sample of all packets so far. The test sends changed copies of them later.
+        const entry = { from, to, packet: packet.slice() };
+        if (recorded.length < 1_000) recorded.push(entry);
+        else recorded[randomBelow(random, recorded.length)] = entry;
+      });
+      await sim.meet(a, b);
+      const sessions = [a.links.session("b"), b.links.session("a")];
+      const got: number[] = [];
+      b.onFrame = (_session, _lane, payload) => void got.push(numberOf(payload));
+      let sent = 0;
+      for (let injected = 0; injected < packets;) {
+        for (; injected % BATCH !== BATCH - 1; injected++) {
+          const { from, to, packet } = choose(random, recorded);
+          const changes = Array.from(
+            { length: randomBelow(random, 4) },
+            () => randomBelow(random, 1_000_000),
+          );
+          const claimed = random.float() < 0.1 ? choose(random, ["a", "b", "c", ""]) : from;
+          sim.hub.inject(claimed, random.float() < 0.1 ? from : to, mutated(packet, changes));
+        }
+        injected++;
+        a.links.session("b")?.send(MESSAGES, TEST_PORT, numbered(sent++, 100));
+        await sim.clock.advance(50);
       }
-      injected++;
-      a.links.session("b")?.send(MESSAGES, TEST_PORT, numbered(sent++, 100));
-      await sim.clock.advance(50);
-    }
-    await sim.clock.advance(2_000);
-    expect(got).toEqual(Array.from({ length: sent }, (_, index) => index));
-    expect([a.links.session("b"), b.links.session("a")]).toEqual(sessions);
-    expect([a.count("up"), b.count("up"), a.count("down"), b.count("down")]).toEqual([1, 1, 0, 0]);
-    expect([a, b].map(({ links }) => links.peers().map(({ nodeId }) => nodeId))).toEqual([["b"], ["a"]]);
-    report("altered packets", { seed, packets, dropped: JSON.stringify(a.links.stats().dropped) });
-    await sim.stop();
-    expect(sim.clock.timers).toBe(0);
-  }, LIMIT_MS);
+      await sim.clock.advance(2_000);
+      expect(got).toEqual(Array.from({ length: sent }, (_, index) => index));
+      expect([a.links.session("b"), b.links.session("a")]).toEqual(sessions);
+      expect([a.count("up"), b.count("up"), a.count("down"), b.count("down")]).toEqual([1, 1, 0, 0]);
+      expect([a, b].map(({ links }) => links.peers().map(({ nodeId }) => nodeId))).toEqual([["b"], ["a"]]);
+      report("altered packets", { seed, packets, dropped: JSON.stringify(a.links.stats().dropped) });
+      await sim.stop();
+      expect(sim.clock.timers).toBe(0);
+    },
+    LIMIT_MS,
+  );
 
   test(
-    "changed packets do not disturb a session, even if they are altered handshake messages encrypted with the right key",
+    "corrupted handshake messages do not disturb a session, even if they are encrypted with the right key",
     async () => {
       const seed = firstSeed(12);
       const random = seededRandom(seed);

@@ -76,10 +76,10 @@ const HANDSHAKE_GARBAGE = (header: Bytes): Bytes => {
 };
 
 describe("an outsider", () => {
-  // The kinds of floods, each with the highest number of cryptographic operations that it may cause in 2 s.
-  // The numbers follow from the limits in gate.ts. For each of three senders, a node decrypts 512 packets at
-  // once and 1,024 more per second. It answers 32 hellos at once and 16 more per second, with about twelve
-  // operations for each answer.
+  // The kinds of floods, each with the maximum number of cryptographic operations that it may cause in 2 s.
+  // The numbers follow from the rate limits in gate.ts. For each of three senders, a node decrypts a burst of
+  // 512 packets, then 1,024 per second. It answers a burst of 32 hellos, then 16 per second. Each answer
+  // takes about twelve operations.
   const floods = [
     ["reset", 100],
     ["refuse", 100],
@@ -294,7 +294,7 @@ describe("an outsider", () => {
     await sim.stop();
   });
 
-  test("an outsider can make a node send packets to nodes that do not exist, but only to a limited number and only for some seconds", async () => {
+  test("if an outsider announces fake nodes, a node contacts only a limited number of them, and only for a few seconds", async () => {
     const sim = new SimLinks(4);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

@@ -67,7 +67,7 @@ function send(from: Node, to: string, number: number): void {
 const resumed = ({ links }: Node): boolean => [...links.sessions()].every(({ space }) => space !== undefined);
 
 describe("paths between two nodes", () => {
-  test("the session continues on the next path when its path closes", async () => {
+  test("when the path of a session closes, the session continues on the next path that opens", async () => {
     const world = new World();
     const [a, b] = [await world.node("a"), await world.node("b")];
     let path = world.network.connect(a.end, b.end);
@@ -169,7 +169,7 @@ describe("a path that closes during a handshake", () => {
           const moved = world.clock.advance(
             random.float() < 0.5 ? randomBelow(random, 8) : random.float() * 150,
           );
-          // Closes a path between two cryptographic operations of a handshake.
+          // Waits a few turns, so that a path may close between two cryptographic operations of a handshake.
           for (let turns = randomBelow(random, 12); turns > 0; turns--) {
             await new Promise((resolve) => void setImmediate(resolve));
           }

@@ -20,7 +20,7 @@ describe("the score of a link", () => {
     expect(scoreLink({ ...NEAR, latencyMs: undefined })).toBe(scoreLink(NEAR));
   });
 
-  test("the quality of a link recovers: old interruptions count less and less, and an earlier loss no longer counts after many packets without loss", () => {
+  test("the quality of a link recovers: the effect of past interruptions and packet loss fades", () => {
     const flaps = new FadingCount(1_000);
     flaps.add(0);
     flaps.add(0);

@@ -112,7 +112,7 @@ describe("recovery", () => {
     LIMIT_MS,
   );
 
-  test("loss recovery declares a packet lost when its timer fires, even if times are rounded", () => {
+  test("loss recovery declares a packet lost when the loss timer fires, despite floating-point rounding errors", () => {
     for (let round = 0; round < 500; round++) {
       const { recovery, fates } = recovering();
       const sentAt = round * 1_234.567_89 + 0.1;
@@ -220,7 +220,7 @@ describe("a lane", () => {
     },
   );
 
-  test("a lane refuses a frame that is too long, and more fragments after a gap than its window allows", () => {
+  test("a lane refuses oversized frames, and out-of-order fragments that exceed its window", () => {
     const receiver = new LaneReceiver(10_000, 50_000, () => undefined);
     const part = { lane: 1, port: 1, total: 40_000, first: false, last: false } as const;
     let held = 0;

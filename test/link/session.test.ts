@@ -44,7 +44,7 @@ describe("a session", () => {
     await sim.stop();
   });
 
-  test("a session delivers the same frames with and without encryption, and only unencrypted frames can be read on the way", async () => {
+  test("a session delivers the same frames with and without encryption, and an eavesdropper can read only unencrypted frames", async () => {
     for (const seal of ["always", "never"] as const) {
       const sim = new SimLinks(3);
       const [a, b] = [sim.node("a", { seal }), sim.node("b", { seal })];

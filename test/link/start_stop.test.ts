@@ -45,7 +45,7 @@ describe("links", () => {
     sim.node("a", { secret: undefined });
   });
 
-  test("the links of a node refuse a transport whose packets are too short", () => {
+  test("the links of a node refuse a transport whose maximum packet size is too small", () => {
     expect(() => new SimLinks(1, { packetBytesMax: 1_199 }).node("a")).toThrow("1199");
     new SimLinks(1, { packetBytesMax: 1_200 }).node("a");
   });

@@ -35,8 +35,8 @@ const DESCRIPTORS_SLACK = 8;
  */
 const TIMERS_SLACK = 6;
 /**
- * After the faults, the heap may be larger by this much. It then also contains compiled code, and data about
- * peers that expire later.
+ * How much the heap may grow during the faults. This allows for compiled code, and for peer data that has not
+ * expired yet.
  */
 const HEAP_BYTES_SLACK = 24 * 1_048_576;
 const RESIDENT_BYTES_MAX = 512 * 1_048_576;
@@ -147,7 +147,7 @@ function inAll(episodes: readonly Figures[]): Figures {
 
 describe("a cluster under random faults of processes and connections", () => {
   test(
-    "a cluster under random faults delivers messages once and in order, reports true outcomes in time, recovers, and leaks nothing",
+    "under random faults, messages arrive once and in order, outcomes are correct and timely, and the cluster recovers without leaks",
     async () => {
       const first = firstSeed(1);
       const episodes: Figures[] = [];

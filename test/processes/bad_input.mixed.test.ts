@@ -97,7 +97,7 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
   }, PATIENCE_MS);
 
   test(
-    "a node disconnects clients that send too much, do not read or are replaced, and counts each kind",
+    "a node disconnects clients that send too much, do not read or are replaced, and counts the disconnects by reason",
     async () => {
       const node = await startNode(runtime, "--id", "a");
       const honest = await open(node, "/ws?id=honest");
@@ -151,8 +151,8 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
         10_000,
       );
 
-      // The node counts the sender when the node's own socket has closed. That can be later than at the
-      // client.
+      // The node updates its statistics when its own end of the socket has closed, which can be after the
+      // client's end.
       await until(
         "the sender of 17 MiB is counted",
         async () => (await stats(node)).rejected["too-large"] > 0,

@@ -43,7 +43,7 @@ describe.skipIf(withoutBrokers)("nodes on Deno, Bun and Node", () => {
       }, 30_000);
 
       const clients = await Promise.all(nodes.map((node) => node.client(clientOn(node.runtime))));
-      /** How many messages had an unknown outcome. They may have arrived, but are sent again. */
+      /** How many messages had an unknown outcome. The test resends them, so they may arrive twice. */
       let unknown = 0;
       for (const node of nodes) {
         for (const runtime of RUNTIMES) {

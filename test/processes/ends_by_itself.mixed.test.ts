@@ -13,7 +13,7 @@ const upgradeAs = (id: string): string =>
 
 describe.each(RUNTIMES)("the process of a node on %s", (runtime) => {
   test(
-    "the process of a stopped node ends by itself although clients have reset connections, sent half a request or stopped answering",
+    "the process of a stopped node ends by itself despite reset connections, incomplete requests and silent clients",
     async () => {
       await using fleet = await Fleet.start([runtime]);
       const [worker] = fleet.workers;

@@ -29,7 +29,7 @@ export class Harm {
   readonly #random: Random;
   /** Processes that are affected by a fault at the moment. */
   readonly #victims = new Set<Worker>();
-  /** The time at which the last fault of a connection ends. */
+  /** The time by which all connection faults will have ended. */
   #lastsUntil = 0;
 
   constructor(fleet: Fleet, random: Random) {

@@ -60,7 +60,7 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
 
   /** The URL of a broker. At first another server (one of `others`) answers there, and later the broker. */
   interface Place {
-    /** The URL up to the password. The port is added later. */
+    /** The scheme and credentials of the URL. The host and port are added later. */
     readonly url: string;
     readonly others: Readonly<Record<string, () => Answer>>;
     readonly right: () => Answer;
@@ -130,7 +130,7 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
   }
 
   test(
-    "a node retries while other servers answer at its broker's URL, and logs one failure and one recovery",
+    "a node keeps retrying while the wrong kind of server answers at its broker's URL, and logs one failure and one recovery",
     async () => {
       await Promise.all(places.map(async (place, index) => {
         for (const runtime of share(RUNTIMES, index, 3)) await retries(runtime, place);

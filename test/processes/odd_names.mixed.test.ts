@@ -160,7 +160,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
       const client = await connect(own(), id);
       await until(`${JSON.stringify(id)} is refused`, () => client.closed !== undefined);
       expect(client.closed?.code).toBe(4001);
-      // With the id "", "." or "..", the URL would have another path.
+      // The ids "", "." and ".." cannot be used as a path segment of a URL.
       if (!["", ".", ".."].includes(id)) {
         const answer = await request(own(), "POST", `/api/messages/${encodeURIComponent(id)}`, '"x"');
         expect({ id, status: answer.status }).toEqual({ id, status: 400 });

@@ -32,8 +32,8 @@ const upgradeOf = (path: string): string =>
   `sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-protocol: ${SUBPROTOCOL}\r\n\r\n`;
 
 /**
- * The moments at which a client disappears. At `politely`, the WebSocket is open, and the client closes its
- * connection without a reset.
+ * The stages at which a client disappears. `politely` means that the client opens the WebSocket and then
+ * closes the TCP connection without a reset.
  */
 const STAGES = [
   "at once",

@@ -37,7 +37,7 @@ let calls = 0;
 let ended: string[] = [];
 let inFlight = 0;
 let lastTurnAt = performance.now();
-/** How long this process has run, without the time for which it was paused. Used to measure calls. */
+/** How long this process has run, excluding pauses. Call durations are measured with this clock. */
 let awakeMs = 0;
 /** How long Deno may take to end by itself before `endAnyway()` ends it. */
 const DENO_ENDS_MS = 5_000;

@@ -17,7 +17,7 @@ export class WorkerLog {
   /** All lines except outcomes and numbers of calls, for example `up b` and `down b timeout`. */
   readonly #others: string[] = [];
   #highest = 0;
-  /** How many calls were made in all earlier runs, and in the current run. */
+  /** How many calls the worker made before its latest restart. */
   #earlierCalls = 0;
   #calls = 0;
   #read = 0;
@@ -52,8 +52,8 @@ export class WorkerLog {
   }
 
   /**
-   * Returns the resources that the process held when a client last asked (`held`) or when its last run ended
-   * (`stopped`).
+   * Returns the resources that the process logged last: at a client's request if `when` is "held", or at
+   * shutdown if `when` is "stopped".
    */
   held(when: "held" | "stopped"): Held | undefined {
     const line = this.lines(`${when} {`).at(-1);
@@ -68,7 +68,7 @@ export class WorkerLog {
       const bytes = readSync(file, piece, 0, piece.byteLength, this.#read);
       if (bytes === 0) break;
       this.#read += bytes;
-      // Workers write only ASCII, so no character is split between two pieces.
+      // Workers write only ASCII, so no character is split between two reads.
       const lines = (this.#rest + new TextDecoder().decode(piece.subarray(0, bytes))).split("\n");
       this.#rest = lines.pop() ?? "";
       for (const line of lines) this.#take(line);

@@ -1,4 +1,4 @@
-/** What a member may lose in a crash: its latest commit index, but not a configuration that was in force. */
+/** In a crash, a member may lose its latest commit index, but never a configuration that was in force. */
 import { describe, expect, test } from "bun:test";
 import { LEAVE_JOINT } from "../../src/raft/core/members.ts";
 import type { ConfChange, Entry } from "../../src/raft/core/types.ts";
@@ -55,9 +55,9 @@ describe("after a crash that loses everything that was not synced", () => {
   });
 
   test("if a member has applied a configuration change, it knows even after a crash that the change is committed", () => {
-    // The heartbeat commits both entries, but `applyingBytesMax` makes the member apply them one at a time,
-    // in two `Ready`s. The first one already contains the commit index, but does not have to be synced. The
-    // second one applies the configuration change. Before that, the commit index must be durable.
+    // The heartbeat commits both entries, but `applyingBytesMax` makes the member apply them in two separate
+    // `Ready`s. The first `Ready` contains the commit index, but need not be synced. The second contains the
+    // configuration change, which may be applied only once the commit index is durable.
     const member = new Member(1, [1, 2], { applyingBytesMax: 1 });
     member.receive({
       type: "append",

@@ -110,7 +110,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     const rest = { nodeId: "b", incoming: [1, 2, 3], witnesses: [3], nodes };
     const own = (nodesToReform: number): Identity => ({ ...identity(2, OURS), nodesToReform });
 
-    test("two nodes re-form their cluster without its lost entries if no other node can have these entries", () => {
+    test("two nodes give up lost entries and re-form their cluster if no other node can have those entries", () => {
       const peers = { a: identity(4, null) };
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers })))).toEqual([["a", 4], ["b", 2]]);
       expect(membersOf(judgeMember(scene({ ...rest, own: own(0), peers })))).toBe("run");
@@ -120,7 +120,7 @@ describe("re-forming a cluster that lost its quorum", () => {
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers: {} })))).toBe("run");
     });
 
-    test("two nodes wait for a third node that joined while one of them was down, and use the log of the third node", () => {
+    test("if a third node joined while one of two nodes was down, re-forming waits for the third node and its log", () => {
       const peers = { a: identity(4, null) };
       const alone = judgeMember(scene({ ...rest, own: own(3), peers }));
       expect(alone.kind === "wait" && alone.reason).toContain(

@@ -133,8 +133,8 @@ describe("5.3 log replication", () => {
     const own = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     const leader = new Member(1, [1, 2, 3], { terms: own, term: 7, commit: own.length });
     const follower = new Member(2, [1, 2, 3], { terms, term: 7 });
-    // Member 3 votes for the leader and then sends nothing. The follower may refuse to vote for the leader,
-    // because the logs (c) and (d) are longer than the leader's log.
+    // The leader needs the vote of member 3, which sends nothing else. The follower's vote is not certain: in
+    // cases (c) and (d), its log is longer than the leader's.
     leader.raw.campaign();
     leader.settle();
     const sent = leader.receive({

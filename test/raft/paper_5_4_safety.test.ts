@@ -63,7 +63,7 @@ describe("5.4.1 election restriction", () => {
 });
 
 describe("5.4.2 committing entries from previous terms", () => {
-  test("an entry of an older term is not committed, even if all members have it", () => {
+  test("replication alone does not commit an entry of an older term, even if all members have the entry", () => {
     // Figure 8 (c): the leader of term 3 has copied an entry of term 2 to a majority.
     const { leader } = leaderOf(5, { terms: [1, 2], term: 2 });
     for (const from of [2, 3, 4, 5]) leader.receive(accepted(from, 3, 2));

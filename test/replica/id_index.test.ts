@@ -41,7 +41,8 @@ describe("id index", () => {
   });
 
   test("a client cannot choose ids with the same hash by guessing only the low seven bits of the seed", () => {
-    // With plain FNV-1a, all 64 ids that are made of these parts collide for each seed whose low bits are 5.
+    // Choosing one string from each pair gives 64 ids. With plain FNV-1a, they all have the same hash if the
+    // low seven bits of the seed have the value 5.
     const parts = [["kpb9a7", "o2fjxq"], ["ips9bs", "l6cjul"], ["589qde", "00jy5p"], ["shvpgm", "yvx1y8"], [
       "0ytji7",
       "s0ii4h",

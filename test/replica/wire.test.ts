@@ -33,7 +33,7 @@ const frame: fc.Arbitrary<ReplicaFrame> = fc.oneof(
 describe("frames of a replicated table", () => {
   testFrames(frame, { encodeFrame, decodeFrame });
 
-  test("a decoded frame never has more entries than its bytes can hold", () => {
+  test("the number of changes in a decoded frame is bounded by the frame's length", () => {
     const bytes = new Uint8Array(1_000).fill(1);
     const frame = decoded({ decodeFrame }, bytes);
     if (frame?.kind === "changes") expect(frame.changes.length).toBeLessThan(bytes.length / 3);

@@ -17,8 +17,8 @@ function send(node: FakeNode, connectionId: string, count: number, timeoutMs = 5
 }
 
 /**
- * Like `send()`, but sends each message in its own turn of the event loop. Messages of a single turn may
- * exceed the limit of the outbox, so the client would not count as too slow.
+ * Like `send()`, but sends each message in its own turn of the event loop. A burst within one turn is allowed
+ * to exceed the outbox's limit, so with `send()` the client would not count as too slow.
  */
 async function sendInTurns(cluster: FakeCluster, node: FakeNode, count: number): Promise<Promise<Outcome>[]> {
   const calls: Promise<Outcome>[] = [];
@@ -99,7 +99,7 @@ describe("messages to a slow client under the policy `wait`", () => {
     await cluster.run(slow);
   });
 
-  test("all messages arrive in order even if the client's outbox becomes full, and has room again while further messages are in flight", async () => {
+  test("all messages arrive in order even if the client's outbox fills and drains while further messages are in flight", async () => {
     const cluster = new FakeCluster(2, { outbox: WAIT });
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = b.connect("bob", 300);
@@ -151,7 +151,7 @@ describe("messages to a slow client under the policy `wait`", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("waiting messages end with the outcome `closed` or `not-found` if the client disconnects, and go to its new node if it moves", async () => {
+  test("waiting messages follow a client that moves to another node, and end as `closed` or `not-found` if the client only disconnects", async () => {
     const cluster = new FakeCluster(3, { outbox: WAIT });
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob", 0);
@@ -211,7 +211,7 @@ describe("messages to a slow client under the other policies", () => {
 });
 
 describe("a full lane to another node", () => {
-  test("messages wait at the calling node while the lane is full. They arrive in order, in one frame for all connections of a call", async () => {
+  test("messages wait at the sending node while the lane is full, and then arrive in order, in one frame per call", async () => {
     const cluster = new FakeCluster(2);
     cluster.network.laneBytes = 3_000;
     const [a, b] = [cluster.node(0), cluster.node(1)];
@@ -229,7 +229,7 @@ describe("a full lane to another node", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("at most waitingBytesMax bytes wait, and further messages end at once with the outcome `backpressure`", async () => {
+  test("once the waiting messages fill `waitingBytesMax`, further messages end at once with the outcome `backpressure`", async () => {
     const cluster = new FakeCluster(3, { router: { waitingBytesMax: 10_000 } });
     cluster.network.laneBytes = 1_000;
     cluster.network.delayMs = () => 100;

@@ -18,7 +18,7 @@ describe("closeConnection", () => {
     expect(alice.closedWith).toEqual({ code: 1000, reason: "" });
   });
 
-  test("closeConnection() closes a connection on its new node when it moves while the request is in flight", async () => {
+  test("closeConnection() still closes a connection that moves to another node while the request is in flight", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");

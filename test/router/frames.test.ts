@@ -38,7 +38,7 @@ function malformed(read: () => unknown): boolean {
   }
 }
 
-test("an application may close a WebSocket with exactly the codes that the protocol lets it send", () => {
+test("isCloseCode() accepts exactly the close codes that the WebSocket protocol allows an endpoint to send", () => {
   const codes = Array.from({ length: 5_100 }, (_, code) => code).filter(isCloseCode);
   const ranges = codes.filter((code, index) =>
     codes[index - 1] !== code - 1 || codes[index + 1] !== code + 1

@@ -190,7 +190,7 @@ describe("a message to many connections", () => {
     expect((await a.router.deliver([], "x")).size).toBe(0);
   });
 
-  test("a message to many connections needs no answer of its own: one frame answers all messages that arrive in the same turn", async () => {
+  test("one frame acknowledges all messages that arrive in the same turn, including a message to many connections", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const ids = Array.from({ length: 1_000 }, (_, index) => `b${index}`);

@@ -205,8 +205,7 @@ test("an SDK client still gets pongs, and is not terminated, while the server do
     return sent;
   };
   for (let message = 0; message < 2; message++) socket.arrived(1, 10_000);
-  // Every check sends a pong, because an SDK client gives up the connection if it gets no pong during four
-  // checks.
+  // Every `check()` sends a pong, because an SDK client disconnects after four check intervals without one.
   expect(checked(20)).toEqual(Array(20).fill(encodePong()));
   await settings.clock.advance(100_000);
   checked(1);

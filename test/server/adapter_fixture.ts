@@ -77,10 +77,7 @@ export class AdapterFixture {
   readonly listener: Listener;
   latest: Served | undefined;
   remote: RemoteAddress | undefined;
-  /**
-   * The open handler calls `close()`. This is the number of close events that had arrived when that call
-   * returned.
-   */
+  /** How many close events had arrived when the open handler's call of `close()` returned. */
   heardInsideClose = -1;
 
   constructor(listener: Listener) {

@@ -153,7 +153,7 @@ describe("requests", () => {
     expect(lines).toEqual(Array(10).fill("a request handler failed"));
   });
 
-  test("a listener does not reopen its port after the event loop was blocked, because waiting connections would break off", async () => {
+  test("a blocked event loop does not make a listener reopen its port, which would drop waiting connections", async () => {
     const errors: string[] = [];
     const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
     const listener = await listen({ port: 0, clock: fasterClock(100), logger, fetch: () => new Response() });
@@ -326,7 +326,7 @@ describe("messages", () => {
     client.close();
   });
 
-  test("an array that is changed after it was sent arrives with its new bytes when it is sent again", async () => {
+  test("sending the same array again after changing it delivers the new bytes", async () => {
     const { client, served, received } = await fixture.standard("/plain");
     const bytes = new Uint8Array(1);
     for (const number of [1, 2, 3]) {

@@ -166,7 +166,7 @@ describe("the API with a token", () => {
     },
   );
 
-  test("each token of apiTokens allows either reading, sending or everything", async () => {
+  test("each token of apiTokens allows only the requests of its scope: `read`, `send` or `all`", async () => {
     const tokens = { r: "read", s: "send", a: "all" } as const;
     const lines = [
       "GET /api/cluster",
@@ -300,7 +300,7 @@ describe("reading the state of the cluster", () => {
     expect((await ask(cluster, "GET /api/connections?limit=2")).body).toMatchObject({ next: null });
   });
 
-  test("GET /api/connections returns details and filters by node, prefix and tags", async () => {
+  test("GET /api/connections returns the details of connections, and can filter by node, prefix and tags", async () => {
     connected(cluster, "a");
     const { body } = await ask(cluster, "GET /api/connections?node=n&prefix=p&tag=role:admin&tag=a:b:c");
     const details = {

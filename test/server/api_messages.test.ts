@@ -47,7 +47,7 @@ describe("POST /api/messages/:id", () => {
   });
 
   test.each(OUTCOME_STATUSES)(
-    "POST /api/messages/:id answers the outcome %s with the status %i",
+    "POST /api/messages/:id maps the outcome %s to the status %i",
     async (outcome, expected) => {
       cluster.outcomes.set("alice", outcome);
       const { status, body } = await ask(cluster, "POST /api/messages/alice", { init: { body: "x" } });

@@ -32,7 +32,7 @@ describe("the replicated state over HTTP", () => {
     expect(cluster.state.lastRead).toEqual({ stale: false });
   });
 
-  test("GET /api/state answers 304 if If-None-Match contains the current ETag, even in its weak form. With ?stale=true, the value may be stale", async () => {
+  test("GET /api/state answers 304 if If-None-Match contains the current ETag, even as a weak ETag, and allows stale reads with ?stale=true", async () => {
     const cluster = new FakeCluster();
     await ask(cluster, "PUT /api/state/k", put("v"));
     const known = await raw(cluster, "/api/state/k?stale=true", { "if-none-match": `"abc", W/${tag(1)}` });

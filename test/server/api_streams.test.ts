@@ -55,7 +55,7 @@ describe("PUT /api/streams/:id", () => {
   });
 
   test.each(OUTCOME_STATUSES)(
-    "PUT /api/streams/:id answers the outcome %s with the status %i",
+    "PUT /api/streams/:id maps the outcome %s to the status %i",
     async (outcome, expected) => {
       cluster.outcomes.set("alice", outcome);
       const { status, body } = await ask(cluster, "PUT /api/streams/alice", { init: { body: "x" } });
@@ -111,7 +111,7 @@ describe("PUT /api/streams?ids=", () => {
     expect([first.sent.length, second.sent.length]).toEqual([1, 1]);
   });
 
-  test("PUT /api/streams?ids= reads 10,000 ids from the first line of the body and sends the rest", async () => {
+  test("PUT /api/streams reads 10,000 ids from the first line of the body and sends the rest", async () => {
     const connectionIds = Array.from({ length: 10_000 }, (_, index) => `${crypto.randomUUID()}-${index}`);
     const sinks = [connectionIds[0], connectionIds[9_999]].map((id) => connected(cluster, id as string));
     const line = JSON.stringify({ connectionIds });
@@ -130,7 +130,7 @@ describe("PUT /api/streams?ids=", () => {
     expect(cluster.streamed[0]).toMatchObject({ totalBytes: payload.length });
   });
 
-  test("PUT /api/streams?ids= accepts a first line in several chunks, and an empty stream after it", async () => {
+  test("PUT /api/streams accepts a first line in several chunks, and an empty stream after it", async () => {
     const sink = connected(cluster, "alice");
     const pieces = ['{"connec', 'tionIds":["alice"]}', "\n"].map((text) => new TextEncoder().encode(text));
     const source = new ReadableStream<Uint8Array>({
@@ -146,7 +146,7 @@ describe("PUT /api/streams?ids=", () => {
     expect(sink.sent.length).toBeLessThan(2);
   });
 
-  test("PUT /api/streams?ids= sends an empty stream if the body has only the first line", async () => {
+  test("PUT /api/streams sends an empty stream if the body has only the line with the connectionIds", async () => {
     connected(cluster, "alice");
     const body = JSON.stringify({ connectionIds: ["alice"] });
     const headers = { "content-length": String(body.length) };
@@ -159,7 +159,7 @@ describe("PUT /api/streams?ids=", () => {
     ["ids that are not a list", '{"connectionIds":"alice"}\ny'],
     ["an invalid id", '{"connectionIds":["alice",""]}\ny'],
     ["too many ids", `${JSON.stringify({ connectionIds: Array.from({ length: 10_001 }, String) })}\ny`],
-  ])("PUT /api/streams?ids= answers 400 to a first line with %s", async (_, body) => {
+  ])("PUT /api/streams answers 400 to a first line with %s", async (_, body) => {
     const answer = await ask(cluster, "PUT /api/streams", { init: { body } });
     expect([answer.status, errorOf(answer.body)]).toEqual([400, "malformed"]);
   });

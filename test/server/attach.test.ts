@@ -27,7 +27,10 @@ afterEach(async () => {
   for (const end of ends.splice(0).reverse()) await end();
 });
 
-/** Connects the SDK client "alice", and expects that it gets a message, and an answer to its own message. */
+/**
+ * Connects the SDK client "alice". Expects that it receives a message from the cluster and an answer to a
+ * message that it sends.
+ */
 async function expectEcho({ port }: Pick<OwnServer, "port">, path: string): Promise<void> {
   const heard: unknown[] = [];
   await using client = await connect(`ws://127.0.0.1:${port}${path}`, { reconnect: false });
@@ -127,7 +130,7 @@ test("clients that the runtime's own server could not upgrade do not count as co
   const impatient = await RawClient.connect(server.port, "/ws");
   await until("authenticate runs", () => calls === 1);
   impatient.destroy();
-  // By the time of the answer, the server has noticed that the client has gone.
+  // This round trip gives the server time to notice that the client has disconnected.
   await (await fetch(`http://127.0.0.1:${server.port}/healthz`)).text();
   open();
   await until("there is room for two clients", async () => {
@@ -137,7 +140,7 @@ test("clients that the runtime's own server could not upgrade do not count as co
   });
 });
 
-test("/readyz says that an app cannot accept clients if its server does not pass WebSockets on", async () => {
+test("/readyz answers 503 and suggests attach() if the app's server does not hand WebSockets to the cluster", async () => {
   const response = await flotillaRoutes(cluster).request("/readyz");
   expect(response.status).toBe(503);
   const { reasons } = await response.json() as { reasons: string[] };

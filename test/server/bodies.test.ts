@@ -30,7 +30,7 @@ async function upload(path: string, framing: Framing, bytes: number, to = server
 }
 
 describe.each(FRAMINGS)("a body with %s", (framing) => {
-  test("a request body arrives complete if it is long", async () => {
+  test("a long request body arrives complete", async () => {
     const uploader = await upload("/read", framing, LONG_BYTES);
     await uploader.sendAll();
     await until("it is answered", () => uploader.answer.endsWith(`read ${LONG_BYTES}`), 15_000);

@@ -102,7 +102,7 @@ describe("the messages of one turn of the event loop", () => {
     expect([webSocket.writes.length, drains]).toEqual([3, 0]);
   });
 
-  test("several messages are sent together, and count as buffered until then", async () => {
+  test("messages of one turn are batched, and count as buffered until the batch is sent", async () => {
     for (const message of ["1", "2", "3"]) socket.send(message);
     expect(webSocket.writes).toEqual([["1"]]);
     expect(socket.bufferedBytes).toBeGreaterThanOrEqual(2);
@@ -113,7 +113,7 @@ describe("the messages of one turn of the event loop", () => {
     expect(webSocket.writes.slice(2)).toEqual([["4", "5"]]);
   });
 
-  test("messages are sent immediately again after a turn with a single message", async () => {
+  test("a socket stops batching messages after a turn with only one message", async () => {
     for (const messages of [["1", "2", "3"], ["4"]]) {
       for (const message of messages) socket.send(message);
       await nextTurn();
@@ -122,13 +122,13 @@ describe("the messages of one turn of the event loop", () => {
     expect(webSocket.writes).toEqual([["1"], ["2", "3"], ["4"], ["5"]]);
   });
 
-  test("all messages leave before a close frame, and are reported as sent", () => {
+  test("close() sends all batched messages before the close frame, and reports them as sent", () => {
     for (const message of ["1", "2", "3"]) socket.send(message);
     socket.close(4000, "");
     expect([webSocket.writes, socket.bufferedBytes, drains]).toEqual([[["1"], ["2", "3"], [4000]], 0, 1]);
   });
 
-  test("a socket that refuses them is terminated, and the process goes on", async () => {
+  test("a socket is terminated if sending its batched messages fails, and the process keeps running", async () => {
     for (const message of ["1", "2", "3"]) socket.send(message);
     webSocket.isBroken = true;
     await nextTurn();

@@ -224,7 +224,7 @@ describe("upgrade requests from different origins", () => {
     },
   );
 
-  test("a page of localhost is refused without the option `dev`, unless the option `origins` lists it", async () => {
+  test("without the option `dev`, a page served from localhost is refused unless the option `origins` lists it", async () => {
     cluster.dev = false;
     cluster.publicUrl = "ws://localhost:1";
     const page = { origin: "http://localhost:1", host: "localhost:1" };

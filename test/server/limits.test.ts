@@ -29,7 +29,7 @@ async function served(options: Partial<ServeOptions>): Promise<{ cluster: FakeCl
   return { cluster, listener };
 }
 
-/** Connects, and waits for the response. `client` is the address for which a proxy forwards the request. */
+/** Connects, and waits for the response. `client` is the address to send in X-Forwarded-For. */
 async function connect({ port }: Listener, client?: string, path = "/ws"): Promise<RawClient> {
   const socket = await RawClient.connect(
     port,
@@ -128,7 +128,7 @@ describe("limits", () => {
     await until("there is room", async () => (await connect(listener)).status === 101);
   });
 
-  test("a client that reads nothing loses its connection when new clients need its memory", async () => {
+  test("a client that reads nothing is disconnected to free memory for new clients", async () => {
     let laterMs = 0;
     const clock = { ...systemClock, now: () => systemClock.now() + laterMs };
     const node = await serveNode({ nodeId: "a", dev: true, raft: false, clientBytesMax: 1_048_576, clock });
@@ -180,7 +180,7 @@ describe("limits", () => {
     },
   );
 
-  test("the limits for each address do not apply to addresses that may belong to an unknown proxy", async () => {
+  test("per-address limits do not apply to an address that may be a proxy for many clients", async () => {
     const { listener } = await served({ limits: { connectionsPerAddress: 1, newConnectionsPerSecond: 1 } });
     expect([(await connect(listener)).status, (await connect(listener)).status]).toEqual([101, 101]);
   });
@@ -209,7 +209,7 @@ describe("limits", () => {
     },
   );
 
-  test("clients may send fewer messages per second while the event loop is overloaded, and soon afterwards as many as before", () => {
+  test("the rate limit for clients' messages drops while the event loop is overloaded, and recovers soon afterwards", () => {
     let now = 0;
     let test = (): void => {};
     const timer = (_delayMs: number, fire: () => void): Timer => {
@@ -282,7 +282,7 @@ describe("limits", () => {
   });
 });
 
-/** The beginning of a message: a fragment (RFC 6455, 5.4) with a length that takes two bytes. */
+/** Returns the first fragment of a message (RFC 6455, 5.4), with a 16-bit length field. */
 function beginning(bytes: number): Uint8Array {
   return new Uint8Array([0x02, 0x80 | 126, bytes >> 8, bytes & 255, 0, 0, 0, 0, ...new Uint8Array(bytes)]);
 }

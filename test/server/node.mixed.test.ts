@@ -25,7 +25,7 @@ async function startNode(runtime: Runtime, args: readonly string[]): Promise<{ n
   return { node, port: await portOf(node) };
 }
 
-/** Sends a request without its body. A listener that is closing waits a second for the body. */
+/** Delays the node's shutdown by a second: sends a request without its body, for which the listener waits. */
 function holdUp(port: number): net.Socket {
   const unfinished = net.connect(port, "127.0.0.1");
   unfinished.on("error", () => undefined);
@@ -70,7 +70,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   }, PATIENCE_MS);
 
   test(
-    "a node completes its shutdown if SIGTERM follows POST /api/shutdown, as Kubernetes does after a preStop hook",
+    "a node completes its shutdown if SIGTERM follows POST /api/shutdown, as happens with a Kubernetes preStop hook",
     async () => {
       const { node, port } = await startNode(runtime, ["--port", "0"]);
       const unfinished = holdUp(port);
@@ -87,7 +87,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   );
 
   test(
-    "a node survives more connections than it may have open files, keeps its clients, and accepts new ones",
+    "when connections exceed its limit of open files, a node keeps its clients and later accepts new ones",
     async () => {
       const [command, args] = nodeCommand(runtime, ["--port", "0"]);
       const node = startChild("sh", ["-c", 'ulimit -n 64 && exec "$0" "$@"', command, ...args], {
@@ -130,7 +130,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   }, PATIENCE_MS);
 
   test(
-    "a node without --dev gives a stranger behind a local proxy no rights, and prints a command for the API",
+    "a node without --dev refuses strangers behind a local proxy, and prints a curl command with its API token",
     async () => {
       const { node, port } = await startNode(runtime, ["--dev=false", "--port", "0"]);
       await using proxy = await TcpProxy.start(port);

@@ -157,7 +157,7 @@ describe("an SDK client", () => {
       expect([client.connected, cluster.rejected["handler-failed"]]).toEqual([true, 1]);
     });
 
-    test("an SDK client learns that the server has no onRequest, and whether onMessage has handled each message", async () => {
+    test("a server without onRequest rejects an SDK client's requests, but still reports whether onMessage handled each message", async () => {
       const heard: unknown[] = [];
       const { promise: released, resolve: release } = Promise.withResolvers<void>();
       const client = await connectTo({

@@ -13,7 +13,10 @@ import { connectTo, heardBy, startServer, TestServers } from "./servers.ts";
 /** How long tests wait for an answer that never comes. On a busy machine, the other answers need some time. */
 const PATIENCE_MS = 1_500;
 
-/** Resolves when all messages have arrived that the servers have sent to clients so far. */
+/**
+ * Waits for the messages in flight to clients: the first server emits an event that every client
+ * acknowledges.
+ */
 async function settled({ all }: TestServers): Promise<void> {
   await all[0]?.io.timeout(18_000).emitWithAck("settled");
 }
@@ -43,7 +46,7 @@ describe("events for clients", () => {
     }
   });
 
-  test("rooms, except, local and broadcast choose clients on all servers", async () => {
+  test("to(), except(), `local` and `broadcast` select the right clients across servers", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     const heard = heardBy(servers.all, "to");
@@ -69,7 +72,7 @@ describe("events for clients", () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const heard = heardBy(servers.all, "count");
-    // The order is the same for all ways to emit an event.
+    // The events must stay in order even if they are emitted in different ways.
     const ways = [
       (number: number) => a.io.emit("count", number),
       (number: number) => a.io.timeout(5_000).emit("count", number, () => {}),
@@ -91,7 +94,7 @@ describe("events for clients", () => {
     await until("all clients have the last event", () => heard.flat().length === 3);
   });
 
-  test("an event that Socket.IO cannot send is refused at the call, and the server goes on", async () => {
+  test("emitting a value that Socket.IO cannot encode throws at once, and later events still arrive", async () => {
     await using servers = await three();
     const [a] = servers.all;
     const heard = heardBy(servers.all, "news");
@@ -103,7 +106,7 @@ describe("events for clients", () => {
     expect(heard).toEqual([[1], [1], [1]]);
   });
 
-  test("a namespace reaches only its own clients, also if it is dynamic", async () => {
+  test("an event reaches only the clients of its namespace, even if the namespace is dynamic", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     for (const { io } of servers.all) io.of(/^\/room-\d+$/);
@@ -122,7 +125,7 @@ describe("events for clients", () => {
 });
 
 describe("acknowledgements of clients", () => {
-  test("the clients of all servers acknowledge an event, with bytes if they like", async () => {
+  test("the clients of all servers can acknowledge an event, even with binary data", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     acknowledge(servers, "who", (index) => index === 2 ? Buffer.from([2]) : index);
@@ -153,7 +156,7 @@ describe("acknowledgements of clients", () => {
     expect(await a.io.timeout(0).fetchSockets()).toHaveLength(3);
   });
 
-  test("if a client does not acknowledge in time, the error has the acknowledgements of the others", async () => {
+  test("if a client does not acknowledge in time, the error contains the other clients' acknowledgements", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     for (const { client } of [a, b]) client.on("who", (callback: (value: string) => void) => callback("me"));
@@ -205,7 +208,7 @@ describe("sockets of other servers", () => {
     expect(warnings).toContain("answers of other Socket.IO servers are missing");
   });
 
-  test("a server lets the sockets of all servers join and leave rooms, and disconnects them", async () => {
+  test("socketsJoin(), socketsLeave() and disconnectSockets() affect the sockets of all servers", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     const heard = heardBy(servers.all, "news");
@@ -239,7 +242,7 @@ describe("events for other servers", () => {
     expect(heard.sort()).toEqual([["b", 1, Buffer.from([2])], ["c", 1, Buffer.from([2])]]);
   });
 
-  test("if a server does not answer in time, the error has the answers of the others", async () => {
+  test("if a server does not answer in time, the error contains the other servers' answers", async () => {
     await using servers = await three({ clock: fasterClock(4), peerTimeoutMs: 60_000 });
     const [a, b] = servers.all;
     b.io.on("asked", (callback: (value: unknown) => void) => callback("b"));
@@ -248,7 +251,7 @@ describe("events for other servers", () => {
     expect((failed as { responses: unknown }).responses).toEqual(["b"]);
   });
 
-  test("a server that closes before it answers is not missing", async () => {
+  test("serverSideEmitWithAck() resolves without the answer of a server that closes before answering", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     b.io.on("asked", (callback: (value: unknown) => void) => callback("b"));
@@ -257,7 +260,7 @@ describe("events for other servers", () => {
     expect(await a.io.of("/").adapter.serverCount()).toBe(2);
   });
 
-  test("a closed server has no timer that keeps the process alive until its clients should have answered", async () => {
+  test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
     const timeoutMs = 54_321;
     const open = new Set<Timer>();
     const clock: Clock = {
@@ -296,7 +299,7 @@ describe("events for other servers", () => {
 });
 
 describe("nodes", () => {
-  test("if a node is silent, the other servers still get events, and answer for themselves", async () => {
+  test("if a node is unreachable, the servers on other nodes still get events and answer requests", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     const heard = heardBy(servers.all, "news");
@@ -315,7 +318,7 @@ describe("nodes", () => {
     expect(c.client.connected).toBe(true);
   });
 
-  test("if a node stops, the others do not wait for its servers", async () => {
+  test("if a node stops, calls on other nodes do not wait for answers from its servers", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     acknowledge(servers, "who", (index) => index);
@@ -327,10 +330,10 @@ describe("nodes", () => {
     expect(await a.io.fetchSockets()).toHaveLength(2);
   });
 
-  test("what waits for a slow node is limited, and other nodes get everything", async () => {
+  test("the queue of events for a slow node is limited, and other nodes still get every event", async () => {
     const warnings: unknown[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    // On a busy machine, the node might otherwise be lost before it gets what has waited.
+    // The long timeout keeps node c in the cluster until it gets the queued events, even on a busy machine.
     await using servers = await three({ logger, peerTimeoutMs: 60_000 });
     const [a, b, c] = servers.all;
     const heard = [b, c].map(({ client }) => {
@@ -402,7 +405,7 @@ describe("nodes", () => {
     expect(await other.io.of("/").adapter.serverCount()).toBe(4);
   });
 
-  test("an event right after the start of a node reaches the clients of the others", async () => {
+  test("an event that is emitted right after its node starts reaches the clients of other nodes", async () => {
     await using servers = await three();
     const heard = heardBy(servers.all, "news");
     const { createCluster } = await import("../../mod.ts");
@@ -417,7 +420,7 @@ describe("nodes", () => {
     await cluster.shutdown({ force: true });
   });
 
-  test("a client that returns gets a new session, even if the server has the option for recovery", async () => {
+  test("a client that reconnects gets a new session, even if the server has the option connectionStateRecovery", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const server = await startServer(b.cluster, { connectionStateRecovery: {} });

@@ -47,7 +47,9 @@ test(
         await new Promise((resolve) => setTimeout(resolve, 2));
       }
     };
-    /** What a client has heard of another one, in the order of arrival. */
+    /**
+     * Returns the messages that client `listener` has received from client `speaker`, in order of arrival.
+     */
     const heardOf = (listener: number, speaker: number): string[] =>
       heard[listener]?.filter((text) => text.startsWith(`${speaker}:`)) ?? [];
     const haveHeardAll = (listeners: readonly number[], speakers: readonly number[]): boolean =>
@@ -64,7 +66,7 @@ test(
     await until("the others have heard each other", () => haveHeardAll([0, 1], [0, 1]), TIMEOUT_MS);
     for (const listener of [0, 1]) {
       for (const speaker of [0, 1]) expect(heardOf(listener, speaker)).toEqual(said[speaker] ?? []);
-      // What was on its way from the killed server is lost, but nothing arrives twice or in another order.
+      // Messages in flight from the killed server may be lost, but none arrives twice or out of order.
       const rest = heardOf(listener, 2);
       expect(rest).toEqual(said[2]?.slice(0, rest.length) ?? []);
     }

@@ -23,7 +23,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   return { cluster, batches };
 }
 
-test("messages of the same turn travel in few requests, because a node accepts only 10,000 at once", async () => {
+test("messages of the same turn are batched, because a node accepts only 10,000 requests at once", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
   const id = servers.join({ namespace: "/", receive: () => undefined });
@@ -35,7 +35,7 @@ test("messages of the same turn travel in few requests, because a node accepts o
 
   const long = "x".repeat(600_000);
   for (const message of [long, long, "1", "2"]) servers.tell(id, "/", message);
-  // A question does not overtake the messages before it.
+  // A message sent with `ask()` does not overtake earlier ones sent with `tell()`.
   await servers.ask(id, "/", "question", 1_000);
   expect(batches).toEqual([[long, long], ["1", "2"], ["question"]]);
 });

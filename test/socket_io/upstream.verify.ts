@@ -1,7 +1,6 @@
 /**
- * Runs the tests that Socket.IO has for adapters over three real nodes. The environment variable SOCKET_IO_TESTS names
- * the folder with `cluster-adapter.ts` and `util.ts`, which are in the repository of Socket.IO in
- * `packages/socket.io-adapter/test`.
+ * Runs Socket.IO's own adapter tests on three real nodes. Set SOCKET_IO_TESTS to the folder that contains
+ * `cluster-adapter.ts` and `util.ts`: `packages/socket.io-adapter/test` in Socket.IO's repository.
  */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
@@ -23,7 +22,7 @@ const PACKAGES = [
 /** Long enough to download the packages. */
 const TIMEOUT_MS = 120_000;
 
-/** The adapter of the tests passes messages on within the process. This one uses the nodes. */
+/** Replaces the in-process adapter in Socket.IO's tests with one that uses Flotilla nodes. */
 const ADAPTER = `class EventEmitterAdapter {
   constructor(nsp, _eventBus) {
     return (globalThis as any).adapterFor(nsp);
@@ -45,7 +44,8 @@ test("the adapter passes all tests that Socket.IO has for adapters", async () =>
   await using folder = emptyFolder();
   folder.write("package.json", '{ "type": "commonjs" }');
   folder.write("lib/index.ts", 'export * from "socket.io-adapter";');
-  // Six tests expect an effect on another server in the same turn, which only a bus within the process can have.
+  // Six tests expect a call to affect another server in the same turn. That is impossible over a network, so
+  // make these tests wait.
   folder.write(
     "test/util.ts",
     replaced(textOf("util.ts"), /process\.nextTick\(resolve\)/g, "setTimeout(resolve, 50)", 1),

@@ -1,13 +1,13 @@
 /**
- * Runs in the process of Socket.IO's own tests, before them: see upstream.verify.ts. Starts three nodes, and provides
- * the function that creates the adapters of the tests.
+ * Preloaded into the process that runs Socket.IO's own tests (see upstream.verify.ts). Starts three nodes,
+ * and provides `adapterFor()`, with which those tests create their adapters.
  */
 import net from "node:net";
 import { type AdapterCluster, createAdapter, type SocketIoNamespace } from "../../src/socket_io/mod.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 
-// The tests start servers that would listen on all addresses.
+// Bind the servers of Socket.IO's tests to loopback. By default they would listen on all addresses.
 const { listen } = net.Server.prototype;
 Object.assign(net.Server.prototype, {
   listen(this: net.Server, ...args: unknown[]) {
@@ -32,7 +32,7 @@ class WatchedNode {
           return asking;
         },
       },
-      /** For how many broadcasts the adapter still accepts acknowledgements. */
+      /** The number of broadcasts that still wait for acknowledgements. */
       ackRequests: {
         get size(): number {
           return acknowledging;
@@ -75,7 +75,7 @@ await until(
 );
 const nodes = served.map((each) => new WatchedNode(each));
 
-/** The node of each Socket.IO server. Every test starts three servers, and each of them gets another node. */
+/** The node of each Socket.IO server. Every test starts three servers, each on a different node. */
 const nodeOf = new Map<unknown, WatchedNode>();
 
 function adapterFor(namespace: SocketIoNamespace & { readonly server: unknown }): unknown {

@@ -5,7 +5,7 @@ import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 const copyOf = (value: unknown): unknown => decodeValue(encodeValue(value));
 
 describe("values that Socket.IO servers send each other", () => {
-  test("a value without bytes arrives as JSON", () => {
+  test("a value without binary data arrives as after a round trip through JSON", () => {
     class User {
       readonly name = "Ann";
       readonly password = "secret";
@@ -43,7 +43,7 @@ describe("values that Socket.IO servers send each other", () => {
     expect(Buffer.isBuffer(copyOf(bytes))).toBe(true);
   });
 
-  test("no name of a property is special", () => {
+  test("properties with names like `__proto__` and `_placeholder` arrive unchanged", () => {
     const value = JSON.parse(
       '{ "__proto__": { "bytes": null }, "value": 1, "_placeholder": true, "num": 0 }',
     );

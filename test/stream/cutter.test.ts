@@ -84,7 +84,7 @@ describe("a Cutter for bytes", () => {
 describe("a Cutter for text", () => {
   const text = fc.string({ unit: "grapheme", maxLength: 80 });
 
-  test("a Cutter for text never splits a character, and puts as many characters into each chunk as fit", () => {
+  test("a Cutter for text fills each chunk as far as possible without splitting a character", () => {
     fc.assert(
       fc.property(text, cuts, fc.integer({ min: 4, max: 30 }), (whole, ends, chunkSize) => {
         const chunks = cut(new Cutter(chunkSize, true), pieces(utf8(whole), ends));

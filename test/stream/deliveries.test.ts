@@ -237,7 +237,7 @@ describe("openStream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream from openStream() rejects write() and close() with the outcome of the stream", async () => {
+  test("if a stream from openStream() fails, write() and close() reject with its outcome as the error code", async () => {
     const world = await StreamWorld.of(2);
     await world.ready();
     const stream = world.a.cluster.openStream("nobody");

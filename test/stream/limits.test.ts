@@ -1,7 +1,4 @@
-/**
- * The limits for the stream data that connections and nodes hold, for the longest message, and for chunk
- * sizes.
- */
+/** Tests the limits on streams: memory per connection and per node, message length, and chunk size. */
 import { describe, expect, test } from "bun:test";
 import { encodeCredit } from "../../src/client_protocol.ts";
 import { parts, pattern, Source, StreamWorld, zeros } from "../support/stream_world.ts";
@@ -45,7 +42,7 @@ describe("a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream ends with the outcome `backpressure` if it is sent in chunks while the connection receives another one in chunks", async () => {
+  test("a second concurrent stream with `delivery: chunks` to the same connection ends with the outcome `backpressure`", async () => {
     const world = await StreamWorld.of(2);
     world.b.connect("x", 5_000);
     await world.ready();

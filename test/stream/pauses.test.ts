@@ -103,7 +103,7 @@ describe.each(PLACES)("to a client %s, from a source that pauses", (_, nodes) =>
     },
   );
 
-  test("a stream sends the last word before a pause even if the client did not read until then", async () => {
+  test("a stream sends its last partial chunk while the source pauses, even if the client starts to read late", async () => {
     const world = await StreamWorld.of(nodes);
     const plain = world.b.connect("plain", 0);
     await world.ready();

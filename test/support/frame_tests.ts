@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { FlotillaError } from "../../src/lib/errors.ts";
 
-/** The two directions of a frame's encoding. */
+/** The encoder and decoder under test. */
 interface Codec<Frame> {
   readonly encodeFrame: (frame: Frame) => Uint8Array;
   readonly decodeFrame: (bytes: Uint8Array) => Frame;

@@ -1,6 +1,6 @@
 /**
- * Fresh clones of the repository, a web server, a terminal and programs of users, for the tests of how users
- * install the library.
+ * Helpers for testing how users install the library: fresh clones of the repository, a web server, a terminal
+ * and sample programs.
  */
 import { execFileSync, spawn } from "node:child_process";
 import {
@@ -178,5 +178,5 @@ export const programImportingAll = (modules: Readonly<Record<string, string>>): 
 console.log(printed.join(" "));
 `;
 
-/** What the program of `programImportingAll()` prints for five functions. */
+/** The output of the program from `programImportingAll()` when all five imports are functions. */
 export const ALL_FUNCTIONS = "function function function function function";

@@ -9,7 +9,7 @@ interface End {
   readonly sessionId: string;
   /** The id of the node's incarnation. A restarted node gets a new one. */
   readonly own: string;
-  /** The numbers of the frames by lane. */
+  /** For each lane, the numbers that identify the frames sent on it. */
   readonly sent: number[][];
   readonly received: number[][];
   ended: boolean;

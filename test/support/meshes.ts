@@ -61,6 +61,6 @@ const REDIS_MESH: MeshKind = {
 
 /**
  * Tests that use this list must import `withoutBrokers` from support/redis.ts and, if it is true, skip the
- * entries with `isBroker`. Because of this import, `npm test` installs Redis for them.
+ * entries with `isBroker`. That import also tells `npm test` that the test file needs Redis installed.
  */
 export const MESHES: readonly MeshKind[] = [WS_MESH, REDIS_MESH];

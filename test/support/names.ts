@@ -59,7 +59,7 @@ export const ODD_NAMES: readonly string[] = [
   "\u{1f600}".repeat(64),
 ];
 
-/** Invalid connectionIds: empty, dots that a URL resolves, too long, lone surrogates, control characters. */
+/** Invalid connectionIds: empty, `.` and `..`, too long, with lone surrogates or with control characters. */
 export const BAD_NAMES: readonly string[] = [
   "",
   ".",
@@ -79,8 +79,5 @@ export const BAD_NAMES: readonly string[] = [
   "\u{1f600}".repeat(65),
 ];
 
-/**
- * Ten megabytes of letters, and ten megabytes of control characters. These control characters are not escaped
- * in JSON, so the second name has ten megabytes there, too.
- */
+/** Two names of ten megabytes: one of letters, and one of control characters that JSON does not escape. */
 export const HUGE_NAMES: readonly string[] = ["x".repeat(10_000_000), "\u0085\u009f".repeat(2_500_000)];

@@ -15,7 +15,9 @@ import { ServerProcess } from "./server_process.ts";
 const START_MS_MAX = 90_000;
 /** Debian's server script. The script on the PATH is not usable here: it first changes the user. */
 const SERVER = "/usr/lib/rabbitmq/bin/rabbitmq-server";
-/** Erlang's program for calls to a server. `rabbitmqctl` would take two seconds of processor time for each. */
+/**
+ * Calls functions in a running Erlang VM. `rabbitmqctl` would take two seconds of processor time per call.
+ */
 const CALL = "/usr/bin/erl_call";
 
 /** A server that only one test uses, so that the test may stop or break it. */

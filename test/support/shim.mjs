@@ -21,7 +21,7 @@ const TEST_TIMEOUT_MS = Number(process.env.FLOTILLA_TEST_TIMEOUT_MS ?? 5_000);
  */
 expect.addEqualityTesters([(a, b) => {
   const bytes = a instanceof Uint8Array && b instanceof Uint8Array && a.constructor === b.constructor;
-  // If the arrays differ, `expect` compares them itself, because its error shows the difference.
+  // Leave unequal arrays to the default comparison, whose error shows the difference.
   return bytes && Buffer.compare(a, b) === 0 ? true : undefined;
 }]);
 

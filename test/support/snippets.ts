@@ -45,10 +45,7 @@ const FUNCTIONS = [
   "silentLogger",
 ];
 
-/**
- * A module that declares the names that the snippets use without declaring them. In a user's application,
- * most of these names are defined elsewhere.
- */
+/** Type declarations for the names that snippets use but do not define, such as `cluster` and `client`. */
 export const SNIPPET_NAMES: string = `import type * as flotilla from "flotilla";
 declare global {
   ${FUNCTIONS.map((name) => `const ${name}: typeof flotilla.${name};`).join("\n  ")}

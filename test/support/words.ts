@@ -3,15 +3,14 @@
  */
 import { until } from "./until.ts";
 
-/** How long a word may take to reach the client. */
+/** How long `answer()` waits for the client to receive each of `WORDS`. */
 const WORD_MS_MAX = 10_000;
 
 export const WORDS: string[] = "The sky is blue because air scatters blue light.".split(/(?<= )/);
 
 /**
- * Yields `WORDS` one by one. Each word waits until the client has received the one before it. `heard` is the
- * caller's list of the words that the client has received. If something on the way collects several words
- * before it passes them on, the answer fails after some seconds.
+ * Yields each of `WORDS` only after the client has received the previous word. The caller adds the received
+ * words to `heard`. Throws after `WORD_MS_MAX` if a word does not arrive, for example because it is buffered.
  */
 export async function* answer(heard: readonly string[]): AsyncGenerator<string> {
   for (const [index, word] of WORDS.entries()) {

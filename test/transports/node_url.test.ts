@@ -91,7 +91,7 @@ test("nodes refuse strangers who do not know the secret, and still accept other 
   expect([heard, a.cluster.stats().links.transport["crowded"]]).toEqual([[], 0]);
 });
 
-test("with nodeTls, nodes connect to each other over TLS, and only with a certificate of their authority", async () => {
+test("with nodeTls, nodes connect over TLS and require a certificate from the configured CA", async () => {
   await using folder = emptyFolder();
   const nodeTls = {
     certFile: folder.write("cert.pem", CERTIFICATE),

@@ -80,7 +80,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(whole, 20_000);
   });
 
-  test("a WsTransport does not dial a shared address again if it stops just after it has lost the node at this address", async () => {
+  test("stopping a WsTransport cancels the pending redial of a shared address", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("all") }]);
     const b = await cluster.node("b");
@@ -139,7 +139,7 @@ describe("WsTransport", () => {
       await cluster.clock.advance(forMs);
       return (cluster.network.dials.get(origin("b")) ?? 0) - before;
     };
-    // Two nodes dial the address of b: node a and the seed.
+    // The factor is 2 because both node a and the seed node dial node b.
     expect(await dialsIn(60_000)).toBeGreaterThan(2 * 60 / 7.5);
     await dialsIn(24 * 3_600_000);
     expect(await dialsIn(3_600_000)).toBeLessThan(2 * 90);

@@ -18,7 +18,9 @@ import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 const EXCHANGE = "flotilla";
 /** How long the broker keeps a message. By then, the links have retransmitted it or given up. */
 const MESSAGE_MS_MAX = 10_000;
-/** The longest queue of a node, in bytes. When a node does not read, the broker drops its oldest messages. */
+/**
+ * The size limit of a node's queue, in bytes. When the queue is full, the broker drops the oldest messages.
+ */
 const QUEUE_BYTES_MAX = 67_108_864;
 /** How long `close()` waits for the broker's confirmation. */
 const CLOSE_MS_MAX = 500;

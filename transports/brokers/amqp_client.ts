@@ -22,10 +22,7 @@ const FRAME_BYTES_MAX = 131_072;
 const MESSAGE_HEAD_BYTES = 256;
 /** How many buffers are kept for later messages. Each can be about as long as the longest frame. */
 const SPARE_BUFFERS_MAX = 16;
-/**
- * How often the broker checks that the node is alive, in seconds. The package answers the broker's
- * heartbeats.
- */
+/** The interval of the broker's heartbeats, in seconds. The AMQP client library answers them. */
 const HEARTBEAT_S = 10;
 
 export interface Login {
@@ -71,9 +68,9 @@ export async function openAmqpClient(
         get: () => frameMax,
         set: (bytes: number) => frameMax = bytes === 0 ? frameBytesMax : bytes,
       });
-      // Each message needs a buffer until it has been sent. By default, the package allocates every buffer in
-      // the length of the longest frame and keeps all of them. The buffers here are short at first, and the
-      // package replaces a buffer that is too short for a message.
+      // Replace the package's buffer pool, which allocates every buffer at the maximum frame size and frees
+      // none. New buffers can be short, because the package allocates a longer one when a message does not
+      // fit.
       const spare: AmqpView[] = [];
       const bufferPool = {
         pop: () => spare.pop() ?? new AMQPView(new ArrayBuffer(MESSAGE_HEAD_BYTES)),

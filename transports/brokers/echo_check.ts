@@ -1,6 +1,6 @@
 /**
- * Detects subscriptions that no longer deliver messages: a node must receive the echoes that it publishes on
- * silent channels.
+ * Detects broken subscriptions. When a channel is silent, the node publishes a test message (an echo) on that
+ * channel and expects to receive it.
  */
 import { type Clock, every, type Timer } from "../../src/lib/clock.ts";
 import { jittered, type Random } from "../../src/lib/random.ts";

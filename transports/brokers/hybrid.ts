@@ -1,6 +1,6 @@
 /**
  * Redis and RabbitMQ together: nodes find each other through Redis and exchange packets through RabbitMQ.
- * When one broker fails, the other one still works.
+ * While Redis is down, nodes that already know each other still exchange packets.
  */
 import type { TransportContext } from "../../src/transport.ts";
 import { rabbitMqBroker } from "./rabbitmq.ts";

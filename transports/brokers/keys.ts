@@ -19,14 +19,14 @@ export const ADDRESS_BYTES = 16;
 export const HEADER_BYTES: number = 1 + ADDRESS_BYTES;
 export const INSTANCE_BYTES = 8;
 const NONCE_BYTES = 12;
-/** The flags of an introduction: whether `asks` is true, and whether it contains a packet. */
+/** The flag bits of an introduction; see `Introduction.asks` and `Introduction.packet`. */
 const ASKS = 1;
 const HAS_PACKET = 2;
 
 /** The data with which a node introduces itself to others. */
 export interface Introduction {
   readonly nodeId: string;
-  /** Random for each transport, to distinguish two processes that use the same nodeId. */
+  /** A random id of the sender's transport. Distinguishes two processes that use the same nodeId. */
   readonly instance: Bytes;
   /** Whether the receivers should introduce themselves in return. */
   readonly asks: boolean;
@@ -77,15 +77,18 @@ export class BrokerKeys {
       id,
       packet ?? new Uint8Array(0),
     );
-    // Random nonces are safe if there are few of them. A cluster encrypts few introductions, and publishes each
-    // of them many times.
+    // Random nonces are unlikely to collide here, because nodes encrypt few introductions and reuse the
+    // encrypted messages.
     const iv = random.bytes(NONCE_BYTES);
     const parameters = { name: "AES-GCM", iv, additionalData: header };
     const ciphertext = await crypto.subtle.encrypt(parameters, this.#introductionKey, plain);
     return concatBytes(header, iv, new Uint8Array(ciphertext));
   }
 
-  /** Returns undefined if no node of this cluster has encrypted the message for the sender's address. */
+  /**
+   * Returns undefined if the message was not encrypted with this cluster's key, or if any part of it was
+   * altered, including the sender's address.
+   */
   async decryptIntroduction(message: Bytes): Promise<Introduction | undefined> {
     const additionalData = message.subarray(0, HEADER_BYTES);
     const iv = message.subarray(HEADER_BYTES, HEADER_BYTES + NONCE_BYTES);

@@ -33,7 +33,7 @@ export class BrokerPeers {
     if (this.#nodeIds.size <= PEERS_MAX) return;
     for (const [oldChannel, oldNodeId] of this.#nodeIds) {
       this.#nodeIds.delete(oldChannel);
-      // If the node has changed its secret since then, `#channels` has its newer channel, which must stay.
+      // A node that has changed its secret has a newer channel in `#channels`. Keep that entry.
       if (this.#channels.get(oldNodeId) === oldChannel) this.#channels.delete(oldNodeId);
       break;
     }

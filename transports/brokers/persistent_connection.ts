@@ -22,7 +22,7 @@ const STABLE_MS = 5_000;
  */
 const QUEUE_BYTES_MAX = 32 * 1_048_576;
 const MESSAGE_COST_BYTES = 256;
-/** How many different reasons for failure are logged before the broker works again. */
+/** At most this many different reasons for failure are logged during one outage of the broker. */
 const LOGGED_REASONS_MAX = 8;
 /** How long `stop()` waits for the broker to accept the last messages. */
 const FLUSH_MS_MAX = 1_000;
@@ -61,8 +61,8 @@ interface Attempt {
   readonly echoes: EchoCheck;
   openedAt: number;
   /**
-   * The messages that the broker has not accepted yet: their number, their bytes including
-   * `MESSAGE_COST_BYTES` for each, and the bytes of their content by channel.
+   * How many messages the broker has not accepted yet. `pendingBytes` is their total size, plus
+   * `MESSAGE_COST_BYTES` per message. `channelBytes` is their size per channel, without that addition.
    */
   pending: number;
   pendingBytes: number;
@@ -272,7 +272,7 @@ export class PersistentConnection {
 
   /** Logs each reason once until the broker works again. */
   #logFailure(reason: string, wasConnected: boolean): void {
-    // Reasons that differ only in their numbers count as one.
+    // Ignore numbers in the text, such as ports, when deciding whether this reason was already logged.
     const key = reason.replace(/\d+/g, "0");
     if (this.#loggedReasons.has(key) || this.#loggedReasons.size === LOGGED_REASONS_MAX) return;
     const { broker, context: { logger } } = this.#options;

@@ -1,4 +1,4 @@
-/** Redis as a broker, through its publish and subscribe commands: over its own protocol or over HTTP. */
+/** Uses Redis Pub/Sub as a broker, over the Redis protocol or over HTTP. */
 import { awaitDns } from "../../src/lib/dns.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { faultOfLogin, faultOfRedisUrl, loadRedis } from "../../src/lib/redis.ts";

@@ -52,7 +52,7 @@ export async function openRedisHttp(
     // A request that failed may still have been executed, so it must not be repeated. With `retry: false`, the
     // package would still try a second time.
     retry: { retries: 0 },
-    // This must be a function. With a plain signal, the package would report an aborted request as
+    // `signal` must be a function. Given a plain AbortSignal, the package would report an aborted request as
     // successful.
     signal: () => cut.signal,
   });

@@ -34,7 +34,7 @@ export async function openRedisTcp(
   const publisher = client(), subscriber = client();
   /**
    * Rejects if this Redis is a replica, because nodes that are connected to its master would not receive this
-   * node's messages. Replicas in a Redis Cluster do forward messages.
+   * node's messages. Accepts replicas in a Redis Cluster, because they forward messages.
    */
   const refuseReplica = async (): Promise<void> => {
     // Redis before version 6 rejects `HELLO`. This check then accepts the connection.
@@ -88,8 +88,8 @@ export async function openRedisTcp(
 }
 
 /**
- * Returns why a connection was lost. A TypeError means that Redis refused the connection, because the client
- * library then fails with this error.
+ * Returns why a connection was lost. The client library fails with a TypeError when Redis refuses the
+ * connection, so that error gets a clearer text.
  */
 function whyLost(error: unknown): string {
   return error instanceof TypeError

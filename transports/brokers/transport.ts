@@ -46,8 +46,8 @@ const ANSWERS_EACH_MAX = 4;
 /** How long the other nodes may take to answer this node's first introduction. */
 const DISCOVERY_MS_MAX = 500;
 /**
- * The other nodes answer at about the same time. After the first answer, this node therefore waits only a
- * little longer for the rest: as long as it has waited for the first answer, plus this many ms.
+ * Shortens discovery once a node has answered, because all nodes answer at about the same time. If the first
+ * answer took t ms, this node waits another t + `DISCOVERY_MS_MORE` ms for the rest.
  */
 const DISCOVERY_MS_MORE = 20;
 

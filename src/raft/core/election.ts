@@ -23,7 +23,7 @@ export function tickElection(raft: Raft): void {
   if (raft.electionElapsed < raft.electionTimeout) return;
   raft.electionElapsed = 0;
   if (raft.promotable) hup(raft, raft.options.preVote ? "pre-vote" : "vote");
-  // A member that cannot campaign, such as a learner, only notes that its leader is gone.
+  // A member that cannot campaign, such as a learner, only forgets its leader.
   else raft.lead = NO_ID;
 }
 

@@ -170,8 +170,8 @@ export class RaftLog {
     if (last === undefined) return;
     this.#applying = last.index;
     this.#applyingBytes += entryBytesOf(entries);
-    // Hands out no more entries once the limit of bytes is reached. The limit is also reached if `entries`
-    // lacks some committed entries, because `nextCommitted()` leaves out only entries that would exceed it.
+    // Pauses applying when the byte limit is reached. If `entries` ends before the commit index,
+    // `nextCommitted()` has cut the list at that limit, so applying pauses too.
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax || last.index < this.committed;
   }
 

@@ -56,7 +56,7 @@ export function isSound(message: Message, self: RaftId, term: number): boolean {
   }
 }
 
-/** Whether the message is a response that is accepted only from members of the configuration. */
+/** Whether the message is a response. Responses are accepted only from members of the configuration. */
 export function isResponse({ type }: Message): boolean {
   switch (type) {
     case "append-response":

@@ -100,9 +100,9 @@ export class Progress {
   }
 
   /**
-   * Records that the member rejected the append that follows the index `rejected`, and suggested `hint` as
-   * the next index to try. Returns false if the rejection is stale. In that case, nothing needs to be sent
-   * again.
+   * Records that the member rejected an append whose preceding entry is at index `rejected`, and suggested
+   * `hint` as the next index to try. Returns false if the rejection is stale. In that case, nothing needs to
+   * be sent again.
    */
   maybeDecreaseTo(rejected: number, hint: number): boolean {
     if (this.state === "replicate") {

@@ -49,7 +49,7 @@ export class Raft {
   electionTimeout = 0;
   /**
    * If leases are enabled: before this tick, this member must neither vote nor campaign, not even in a higher
-   * term. A leader may rely on that when it answers reads. After a restart, this period lasts one election
+   * term. The leader's lease depends on this promise. After a restart, the promise holds for one election
    * timeout, because the member does not know when it last received a message from a leader.
    */
   #loyalUntil = 0;
@@ -107,8 +107,8 @@ export class Raft {
   }
 
   /**
-   * Whether this member must not vote now. A leader may rely on that, and answer reads without asking the other
-   * members (thesis, 6.4.1).
+   * Whether this member must not vote now, because a leader may still hold a lease. With a lease, the leader
+   * answers reads without asking the other members (thesis, 6.4.1).
    */
   get upholdsLease(): boolean {
     return this.options.leaseTicks > 0 && this.now < this.#loyalUntil;

@@ -7,8 +7,8 @@ import { jointIndex, type JointVoters } from "./quorum.ts";
 import type { RaftId } from "./types.ts";
 
 /**
- * Number of rounds whose start is remembered for the lease. If a quorum has answered none of them, the lease
- * has expired.
+ * How many recent heartbeat rounds keep their start time, from which the lease is measured. If a quorum has
+ * answered none of them, the lease has expired.
  */
 const ROUNDS_REMEMBERED_MAX = 1_024;
 

@@ -30,8 +30,8 @@ export function step(raft: Raft, message: Message): StepResult {
 }
 
 /**
- * Handles a message of a higher term. It makes this member a follower in that term (paper, 5.1), with
- * exceptions for votes. Returns false if the message must be ignored.
+ * Handles a message of a higher term. This member becomes a follower in that term (paper, 5.1), except for
+ * some election messages. Returns false if the message must be ignored.
  */
 function meetHigherTerm(raft: Raft, message: Message): boolean {
   const { type, term, from } = message;
@@ -67,9 +67,9 @@ function meetHigherTerm(raft: Raft, message: Message): boolean {
 function meetLowerTerm(raft: Raft, { type, from }: Message): StepResult {
   const { id, term, options } = raft;
   if ((type === "heartbeat" || type === "append") && (options.checkQuorum || options.preVote)) {
-    // The others ignored this member's last campaign, so their leader still has a lower term than this
-    // member. From the answer, the leader learns the higher term and steps down. The next leader has a term
-    // that this member accepts.
+    // This member raised its term in a campaign that the other members ignored, so it now rejects their
+    // leader. From this response, the leader learns the higher term and steps down. The next leader has a
+    // term that this member accepts.
     raft.send({
       type: "append-response",
       from: id,

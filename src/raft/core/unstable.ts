@@ -2,8 +2,8 @@
 import type { Entry, Snapshot } from "./types.ts";
 
 /**
- * Entries stay here until they are reported as written. `offset` may be at or below the last index in
- * storage: the next write then replaces what storage has from `offset` on.
+ * Entries stay here until they are reported as written. If storage already has entries from index `#offset`
+ * on, the next write replaces them.
  */
 export class Unstable {
   #snapshot: Snapshot | undefined;

@@ -70,7 +70,7 @@ export class Proposer {
     const payload = this.#encode(sequence, command);
     const [oldest = sequence] = this.#pending.keys();
     // The state remembers only the latest results of each session. One more command could make the state
-    // forget the result of the oldest command that is still waiting for it.
+    // forget a result that this node has not received yet.
     if (sequence - oldest >= RESULTS_PER_SESSION_MAX) {
       throw this.#waits.error(
         "backpressure",
@@ -120,9 +120,9 @@ export class Proposer {
   }
 
   /**
-   * Proposes a command again if it has had no result for `afterMs` milliseconds, and for at least twice as
-   * long as the latest command waited for its result. Under load, results take longer, and repeated commands
-   * would add to the load. A leader does not repeat its own commands, because they are in its log.
+   * Proposes overdue commands again. A command is overdue after `afterMs` or twice `#latencyMs`, whichever is
+   * longer, so that retries do not add load to a cluster that is already slow. A leader does not repeat its
+   * own commands, because they are in its log.
    */
   retry(afterMs: number): void {
     if (this.#pending.size === 0) return;

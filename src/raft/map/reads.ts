@@ -7,8 +7,8 @@ import type { WaitOptions } from "../contract.ts";
 import { type CallContext, type Wait, Waits } from "./waits.ts";
 
 /**
- * A context is the number of a request to the leader. In each run of the node, the first context is below
- * this limit, so that all later ones are safe integers.
+ * Requests to the leader are numbered, and the number is called the context. The first context is random, but
+ * below this limit, so that all later ones are safe integers.
  */
 const FIRST_CONTEXT_MAX = 2 ** 48;
 const READS_MAX = 16_384;

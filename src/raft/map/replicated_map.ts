@@ -37,8 +37,8 @@ const WATCH_RULES: OptionRules<Omit<WatchOptions, "signal">> = {
 
 export interface MapContext {
   /**
-   * Identifies this node as the holder of its leases, unless a call names another holder. Each run of the
-   * node has a different text. So a new run does not get the lease of an earlier run, whose work may still be
+   * Identifies this node as the holder of its leases, unless a call names another holder. The value changes
+   * with each restart, so that the node does not inherit the lease of an earlier run, whose work may still be
    * in progress.
    */
   readonly leaseHolder: string;

@@ -30,9 +30,8 @@ export class Watches {
    */
   #state: ReplicatedState | undefined;
   /**
-   * Only used after the disk has failed; otherwise undefined. This node then starts with an old state and
-   * applies its log again. `#behind` is that old state, while `#state` remains the newest known one. When
-   * `#behind` has caught up, it becomes `#state`.
+   * The state that this node is rebuilding from its log after a disk failure; undefined at all other times.
+   * It replaces `#state` once it has caught up.
    */
   #behind: ReplicatedState | undefined;
 
@@ -64,8 +63,8 @@ export class Watches {
    */
   restored(state: ReplicatedState): void {
     const { revision } = state, before = this.#hub.revision;
-    // After its disk has failed, this node applies its log again, beginning with an old snapshot. The
-    // listener has already received the changes that are applied again.
+    // After a disk failure, this node replays its log from an old snapshot. The replayed changes are not
+    // reported, because the listener has already received them.
     this.#behind = revision < before && state.clusterId === this.#state?.clusterId ? state : undefined;
     if (this.#behind !== undefined) return;
     const changes = [...state.changesFrom(this.#state)];

@@ -262,7 +262,8 @@ export class RaftMember {
   }
 
   /**
-   * The index up to which entries can be dropped: followers that are slightly behind need only later ones.
+   * The index up to which entries can be dropped. Later entries are kept for followers that are slightly
+   * behind.
    */
   #dispensable(index: number): number {
     const first = this.storage.firstIndex(), from = Math.max(first, index + 1 - KEPT_ENTRIES);

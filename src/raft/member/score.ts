@@ -16,7 +16,7 @@ export interface Placement {
 const QUALITY_WEIGHT = 0.45;
 const LATENESS_WEIGHT = 0.45;
 const LOAD_WEIGHT = 0.1;
-/** At this lateness, in ms, a process gets half of the points for punctuality. */
+/** If a node's timers fire this many ms late, the punctuality part of its score is halved. */
 const LATENESS_HALF_MS = 20;
 
 export function scoreOf({ qualities, latenessMs, load }: Placement): number {

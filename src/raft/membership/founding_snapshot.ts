@@ -15,7 +15,7 @@ const TOKENS_PER_MS = 1_024;
 
 /**
  * Returns the first snapshot of a cluster. A new cluster starts with an empty state. A re-formed cluster
- * starts with the state after all entries in the log of `former`, the coordinator's member in the old
+ * starts with the result of applying the whole log of `former`, which is the coordinator's member in the old
  * cluster.
  */
 export function foundingSnapshot(

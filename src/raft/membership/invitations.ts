@@ -27,7 +27,7 @@ export interface InvitationsContext {
 export class Invitations {
   readonly #holder: MemberHolder;
   readonly #context: InvitationsContext;
-  /** The latest welcome that was sent in each session: its cluster and raftId as one text, and the time. */
+  /** The latest welcome sent in each session. `as`: its cluster id and raftId. `at`: when it was sent. */
   readonly #welcomed = new WeakMap<Session, { readonly as: string; readonly at: number }>();
 
   constructor(holder: MemberHolder, context: InvitationsContext) {

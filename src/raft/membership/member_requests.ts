@@ -85,8 +85,8 @@ export class MemberRequests {
   /** Prepares the cluster for this node's stop, as `RaftNode.leave()` explains. */
   async leave(): Promise<void> {
     const { member, active } = this.#context.holder;
-    // A node without storage on disk asks to be removed. So does a node that is still joining, because it
-    // must not get a vote any more.
+    // A node without storage on disk asks to be removed. So does a node that is still joining, so that the
+    // leader does not make it a voter.
     if (member?.storage.durable !== true) this.#context.askToLeave();
     if (active === undefined) return;
     const { raftId: own, storage: { durable } } = active;

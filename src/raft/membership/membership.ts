@@ -219,8 +219,8 @@ export class Membership implements MemberHolder {
     if (this.#beats++ % REMIND_BEATS === 0) this.#founder.remind();
     this.#invitations.tell();
     const identity = this.identity();
-    // The end of the log changes with every write. While there is a leader, peers do not need it, so such a
-    // change is not announced.
+    // While there is a leader, a new `lastIndex` or `lastTerm` alone is not announced: the log grows with
+    // every write, and peers need these fields only when there is no leader.
     const told = JSON.stringify(identity.hasLeader ? { ...identity, lastIndex: 0, lastTerm: 0 } : identity);
     if (told === this.#announced) return;
     this.#sendIdentity(told, identity);

@@ -41,8 +41,9 @@ export function* meetings(
 }
 
 /**
- * Above 0 if `own` stays. The cluster with fewer members gives way. If both have equally many, the cluster
- * without data gives way. If that does not decide either, the cluster with the higher id gives way.
+ * Returns a positive number if `other` must give way to `own`. The cluster with fewer members gives way. If
+ * both have equally many, the cluster without data gives way. If that does not decide either, the cluster
+ * with the higher id gives way.
  */
 function compareClusters(own: Identity, other: Identity): number {
   if (own.members !== other.members) return own.members - other.members;
@@ -57,7 +58,7 @@ function differenceOf(own: string, other: string): string {
 }
 
 /**
- * Decides whether this node must give up its raftId because a peer has the same one. Otherwise both nodes
+ * Decides whether this node must give up its raftId because a peer has the same one. If both kept it, they
  * could vote as the same member. `holder` is the node that has the raftId according to the cluster's list of
  * members.
  */

@@ -13,11 +13,11 @@ const ENTRY_BYTES_MAX = 2_048;
 /** The nodes with which a node may form a cluster. */
 export type Expectation =
   /**
-   * The nodes in the node's list. `nodeIds`: the nodeIds of these nodes and of the node itself, in ascending
-   * order. `unresolved`: the addresses at which no node has answered yet.
+   * The node expects the peers in its configured list. `nodeIds`: these peers and the node itself, in
+   * ascending order. `unresolved`: the addresses at which no node has answered yet.
    */
   | { readonly kind: "list"; readonly nodeIds: readonly string[]; readonly unresolved: readonly string[] }
-  /** Any nodes may form a cluster, as soon as `count` of them are connected, including the node itself. */
+  /** The node forms a cluster with any peers, as soon as there are `count` nodes including itself. */
   | { readonly kind: "count"; readonly count: number };
 
 export interface Identity {
@@ -36,7 +36,7 @@ export interface Identity {
   /** Whether the node knows a leader. */
   readonly hasLeader: boolean;
   /**
-   * Whether the node takes no part in Raft until it is restarted, because it was removed or its storage
+   * Whether the node takes no part in Raft at present, for example because it was removed or its storage
    * failed.
    */
   readonly inactive: boolean;
@@ -46,9 +46,9 @@ export interface Identity {
    */
   readonly leaving: boolean;
   /**
-   * If the witness will never vote for this node's log: how many nodes must be connected before the cluster
-   * may be re-formed. With fewer, an absent node could have entries that no connected node has. 0 if the node
-   * has a leader or may still get the witness's vote.
+   * How many nodes must be connected before the cluster may be re-formed. With fewer, an absent node could
+   * have entries that no connected node has. This applies only if the witness will never vote for this node's
+   * log. The value is 0 if the node has a leader or may still get that vote.
    */
   readonly nodesToReform: number;
   readonly expects: Expectation;

@@ -57,8 +57,8 @@ export class PeerTable {
   }
 
   /**
-   * Removes a peer's raftId, unless another peer has announced the same one since, which happens when a disk
-   * is moved.
+   * Removes a peer from `#byRaftId`, unless its raftId now belongs to another peer. That happens when a disk
+   * is moved to another node.
    */
   #unname(peer: RaftPeer): void {
     const raftId = peer.identity?.raftId;

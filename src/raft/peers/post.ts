@@ -156,8 +156,8 @@ export class Post {
 }
 
 /**
- * Whether the message may be too long for a datagram. All others are short, and Raft soon repeats them if
- * they are lost.
+ * Whether the message may be too long for a datagram. Appends and proposals may be, because they carry
+ * entries.
  */
 function mayBeLong({ type }: Message): boolean {
   return type === "append" || type === "propose";

@@ -1,6 +1,6 @@
 /**
- * Sends long frames in parts. The parts share a queue with streams. Only a limited number of bytes is in
- * flight, so that a large snapshot leaves room for streams in that queue.
+ * Sends long frames in parts. The parts use the same queue of the link as the application's streams. Only a
+ * limited number of bytes is in flight, so that a large snapshot leaves room for streams in that queue.
  */
 import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
@@ -65,7 +65,10 @@ export class Transfers {
     }
   }
 
-  /** Takes a part. Returns the whole frame after the last part, else undefined. Throws `malformed`. */
+  /**
+   * Handles one part of a long frame. Returns the whole frame after the last part, else undefined. Throws
+   * `malformed`.
+   */
   receive(session: Session, { id, total, content }: RaftFrame & { kind: "part" }): Bytes | undefined {
     const open = this.#incoming.get(session) ?? new Map<number, Incoming>();
     this.#incoming.set(session, open);

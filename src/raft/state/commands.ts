@@ -63,8 +63,8 @@ export type Command =
 /** A command and what identifies it when it is retried. */
 export interface Envelope {
   /**
-   * The node's session. In session 0, results are not remembered, so it is only for commands that may be
-   * applied twice.
+   * The node's session. Session 0 remembers no results, so use it only for commands that are safe to apply
+   * twice.
    */
   readonly session: number;
   /** The command's number in its session, starting at 1. */

@@ -8,8 +8,8 @@ export const SESSION: Codec<number> = whole("a session", 1);
 export const TOKEN: Codec<number> = whole("a lease's token", 0);
 export const TTL_MS: Codec<number> = whole("ttlMs", LEASE_TTL_MS_MIN, LEASE_TTL_MS_MAX);
 
-// These encodings accept texts of any length. If they refused a long text, the command could not be decoded and
-// would get no result. But it must get the result `too-large`.
+// These encodings accept texts of any length, so that a command with an oversized text can be decoded and
+// answered with `too-large`. A command that cannot be decoded gets no result at all.
 export const KEY: Codec<string> = text("a key");
 export const LEASE_NAME: Codec<string> = text("a lease's name");
 export const HOLDER: Codec<string> = text("a lease's holder");

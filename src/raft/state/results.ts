@@ -2,10 +2,7 @@
 import { type Codec, oneOf, union, whole } from "../../lib/codec.ts";
 import { HOLDER, TOKEN, TTL_MS } from "./fields.ts";
 
-/**
- * What would have exceeded its limit. The sizes of `members` and `leases` are numbers of items, all others
- * are bytes.
- */
+/** The things that can be too large. `members` and `leases` are measured in items, the rest in bytes. */
 const LIMITED = ["key", "value", "lease name", "lease holder", "whole state", "leases", "members"] as const;
 
 export type Result =

@@ -6,8 +6,8 @@
  * received so far: a command below it is a late copy, and its caller already has the answer. The floor is
  * also at least the highest sequence minus 4,095, which limits how many results are remembered. A node with
  * fewer than 4,096 unanswered commands never notices that limit. With more, it may get no result for a
- * command and cannot know whether the command was applied. The answer is not `session-expired`, because the
- * node would then retry the command in a new session and might apply it twice.
+ * command and cannot know whether the command was applied. Such a command is not answered with
+ * `session-expired`, because the node would then retry the command in a new session and might apply it twice.
  */
 import type { Result } from "./results.ts";
 import { ENDED_SESSIONS_MAX, RESULTS_MAX, RESULTS_PER_SESSION_MAX, SESSIONS_MAX } from "./limits.ts";

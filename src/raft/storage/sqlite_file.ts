@@ -157,8 +157,8 @@ function syncFolder(folder: string): void {
       closeSync(file);
     }
   } catch {
-    // Errors are ignored. Without the sync, a power failure can lose only a new file on which nothing
-    // depends yet, or the new name of a copy.
+    // A failed sync is harmless. At worst, a power failure loses a new file on which nothing depends yet, or
+    // the new name of a copy.
   }
 }
 

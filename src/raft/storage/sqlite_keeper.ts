@@ -56,9 +56,9 @@ export class SqliteKeeper implements Keeper {
   }
 
   /**
-   * Stores a change. If only the commit index is new, it is stored together with the next change, because
-   * Raft can determine it again after a crash. With `mustSync` it is stored at once, because a new
-   * configuration depends on it.
+   * Stores a change. If only the commit index is new, the write is deferred until the next change, because
+   * Raft can recover that index after a crash. With `mustSync` the write is not deferred, because a new
+   * configuration depends on the commit index.
    */
   write({ hardState, entries, snapshot, mustSync }: Writable, lastIndex: number): void {
     const stored = this.#stored, wanted = hardState ?? this.#wanted;

@@ -41,9 +41,9 @@ export interface RaftStorage extends Storage {
    */
   write(ready: Writable): void;
   /**
-   * Makes this a member of `clusterId` whose only content is `snapshot`. The member keeps its raftId but
-   * forgets which vote it has cast, so `clusterId` must differ from the current one. All this is one durable
-   * commit.
+   * Assigns this storage to `clusterId` and replaces its content with `snapshot`. The member keeps its raftId
+   * but forgets which vote it has cast, so `clusterId` must differ from the current one. All this is one
+   * durable commit.
    */
   begin(clusterId: string, snapshot: Snapshot | undefined): void;
   /**

@@ -99,8 +99,8 @@ function placeFault(
 export function mirrorOf({ hardState, snapshot, offset, offsetTerm, entries }: StoredMember): MemoryStorage {
   const mirror = new MemoryStorage();
   if (offset > 0) {
-    // A log in memory can only start after a snapshot. If the real snapshot does not end at `offset`, an
-    // empty one is used first, and `createSnapshot()` below replaces it.
+    // `MemoryStorage` needs a snapshot at `offset` to start its log there. If the real snapshot has another
+    // index, a placeholder is used until `createSnapshot()` below replaces it.
     const placeholder = {
       index: offset,
       term: offsetTerm,

@@ -20,7 +20,7 @@ export interface LinkRecordsContext {
   readonly post: Pick<Post, "frame">;
 }
 
-/** A request without an answer. */
+/** A request that is waiting for its answer. */
 interface Waiting {
   readonly timer: Timer;
   resolve(content: string | null): void;
@@ -55,7 +55,7 @@ export class LinkRecords implements Records {
     await this.#ask({ action: "remove", clusterId, raftId, expected: "", next: "" });
   }
 
-  /** Takes an answer. Ignores answers of other nodes than the witness. */
+  /** Resolves the request `id` with its answer. Ignores answers that do not come from the witness. */
   answered(from: string, { id, content }: RaftFrame & { kind: "record" }): void {
     if (from === this.#context.witness) this.#take(id)?.resolve(content);
   }

@@ -1,8 +1,9 @@
 /** The records that a witness process keeps, in memory and optionally on disk. */
 
 /**
- * When the table is full, the oldest record is removed. That record almost certainly belongs to a cluster
- * that no longer exists. If the cluster does exist, its witness stops voting until both nodes replace it.
+ * Maximum number of records. When the table is full, the oldest record is removed. That record almost
+ * certainly belongs to a cluster that no longer exists. If the cluster does exist, its witness stops voting
+ * until both nodes replace it.
  */
 const RECORDS_MAX = 1_024;
 

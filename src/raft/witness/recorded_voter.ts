@@ -26,7 +26,7 @@ export interface RecordedVoterContext {
   readonly records: Records;
   /** How many nodes hold the state, as far as this node knows. */
   dataNodes(): number;
-  /** Takes the witness's replies, after the record has become durable. */
+  /** Called with the witness's replies, after the record has become durable. */
   answered(replies: readonly Message[]): void;
   /**
    * Called for each message that the witness may not have handled, for example because the store did not

@@ -1,5 +1,5 @@
 /**
- * Witness records in Redis. The keys are hashes and the values are numbers, so the names of nodes are not
+ * Witness records in Redis. The keys are hashed and the values are numbers, so the names of nodes are not
  * visible in Redis.
  */
 import { hex, utf8 } from "../../lib/bytes.ts";
@@ -59,8 +59,8 @@ export class RedisRecords implements Records {
   /** Connects at once, and again whenever the connection is lost. */
   constructor(options: RedisRecordsOptions) {
     this.#options = options;
-    // The names do not depend on the cluster's secret, because the records must be found after the secret has
-    // changed.
+    // The Redis keys do not depend on the cluster's secret, because the records must be found after the
+    // secret has changed.
     this.#nameKey = derivedNameKey(options.clusterName, "", "names of records");
     this.#nameKey.catch(() => {});
     this.#open();

@@ -87,7 +87,7 @@ export class SharedWitness {
     return this.#voters.get(raftId)?.answers === true;
   }
 
-  /** Takes a message of this node's member if it is for a witness. Returns false for other messages. */
+  /** Forwards an outgoing message if it is addressed to a witness. Returns false for other messages. */
   takes({ state }: RaftMember, message: Message): boolean {
     if (state.member(message.to)?.witness !== true) return false;
     this.#voter(state.clusterId, message.to).take(message);
@@ -122,7 +122,7 @@ export class SharedWitness {
     this.#givenUp = raftId;
   }
 
-  /** Explains why the witness does not vote for this node; undefined if it may. */
+  /** Explains why the witness does not vote for this node; undefined if nothing prevents the vote. */
   whyNoVote(member: RaftMember): string | undefined {
     if (member.witnesses.some((raftId) => this.#voters.get(raftId)?.isLost === true)) {
       return "the witness has lost its record: call removeNode() for the witness if no absent node can have newer entries";
@@ -227,7 +227,8 @@ export class SharedWitness {
     if (this.#creating || clock.now() - this.#createdAt < CREATE_AGAIN_MS) return;
     this.#creating = true;
     this.#createdAt = clock.now();
-    // Each attempt uses a new raftId, because the record may exist although the store's answer was lost.
+    // Each attempt uses a new raftId, because an earlier attempt that got no answer may still have created
+    // its record.
     const raftId = drawRaftId(random);
     try {
       const isNew = await this.#records.create(clusterId, raftId, contentOf(freshRecord(clusterId, raftId)));

@@ -77,7 +77,7 @@ export interface WitnessRecord {
    */
   readonly lastTerm: number;
   readonly lastIndex: number;
-  /** The highest number of nodes that held the state when this record was changed. */
+  /** How many nodes hold the state: the highest count reported with any change of this record. */
   readonly dataNodes: number;
 }
 

@@ -125,15 +125,15 @@ export class WitnessNode implements LinkService, RaftPart {
   }
 
   /**
-   * Logs an error if a node has this witness in its list of nodes: that node would wait for the witness to
-   * become a member.
+   * Logs an error if a peer lists this witness as an ordinary node. That peer would wait forever for the
+   * witness to become a member.
    */
   #met(session: Session, { expects }: Identity): void {
     if (expects.kind !== "list" || !expects.nodeIds.includes(this.nodeId)) return;
     if (this.#mistaken.has(session)) return;
     this.#mistaken.add(session);
     const { nodeId: peer } = session;
-    this.#context.logger.error("a node is not configured to use this node as a witness", {
+    this.#context.logger.error("a peer is configured to treat this witness as an ordinary node", {
       peer,
       reason: `start ${peer} with the option witness: ${JSON.stringify(this.nodeId)}`,
     });

@@ -8,8 +8,8 @@ import { messageOf } from "./messages.ts";
 const PAGE_CHANNELS_DEFAULT = 100;
 const PAGE_CHANNELS_MAX = 1_000;
 /**
- * The longest body of a request that subscribes a connection, in bytes. The body is the member's `info`. It may
- * be longer than `INFO_BYTES_MAX`, because white space in the JSON does not count there.
+ * The longest body of a request that subscribes a connection, in bytes. The body is the member's `info`. This
+ * limit is above `INFO_BYTES_MAX` to leave room for white space in the JSON.
  */
 const INFO_BODY_BYTES_MAX = 4_096;
 
@@ -40,8 +40,8 @@ export async function listChannels(c: HttpContext, cluster: ServedCluster): Prom
 }
 
 /**
- * `PUT /api/channels/:name/members/:id`: subscribes a connection. The body is its `info` as JSON. If it is empty, a
- * connection that was subscribed before keeps its `info`.
+ * `PUT /api/channels/:name/members/:id`: subscribes a connection. The body is the member's `info` as JSON. If
+ * the body is empty, an existing member keeps its `info`.
  */
 export async function putMember(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("id"));
@@ -70,5 +70,5 @@ export async function postToUser(c: HttpContext, cluster: ServedCluster): Promis
 function nameOf(c: HttpContext): string {
   const name = c.req.param("name");
   if (name !== undefined) return name;
-  throw new FlotillaError("malformed", "the path has no name of a channel");
+  throw new FlotillaError("malformed", "the path contains no channel name");
 }

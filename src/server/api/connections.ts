@@ -60,13 +60,13 @@ export async function deleteConnection(c: HttpContext, cluster: ConnectionsClust
   const connectionId = requireConnectionId(c.req.param("id"));
   const code = wholeNumber("code", c.req.query("code") ?? String(CLOSE.normal), 1000, 4999);
   if (sendableCode(code) !== code) {
-    throw new FlotillaError("malformed", `close codes like ${code} cannot be sent (RFC 6455, 7.4)`);
+    throw new FlotillaError("malformed", `the close code ${code} cannot be sent (RFC 6455, 7.4)`);
   }
   const reason = c.req.query("reason") ?? "";
   if (utf8(reason).byteLength > CLOSE_REASON_BYTES_MAX) {
     throw new FlotillaError(
       "malformed",
-      `reason may have ${CLOSE_REASON_BYTES_MAX} bytes, which ${shown(reason)} exceeds`,
+      `reason ${shown(reason)} is longer than ${CLOSE_REASON_BYTES_MAX} bytes`,
     );
   }
   const closed = await cluster.closeConnection(connectionId, code, reason);

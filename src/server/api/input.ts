@@ -9,7 +9,7 @@ import { errorResponse } from "../errors.ts";
 const BODY_PAUSE_MS_MAX = 30_000;
 /** The most connectionIds in one request. */
 const CONNECTION_IDS_MAX = 10_000;
-/** The longest JSON that is accepted for 10,000 connectionIds: each has up to 256 bytes. */
+/** Maximum bytes of a JSON list of connectionIds: enough for 10,000 ids of 256 bytes each. */
 export const CONNECTION_IDS_BYTES_MAX: number = 4 * 1024 * 1024;
 const LINE_FEED = 10;
 
@@ -151,7 +151,7 @@ export function connectionIdsOf({ connectionIds }: Readonly<Record<string, unkno
   if (connectionIds.length > CONNECTION_IDS_MAX) {
     throw new FlotillaError(
       "malformed",
-      `connectionIds may have ${CONNECTION_IDS_MAX} ids, not ${connectionIds.length}`,
+      `connectionIds may have at most ${CONNECTION_IDS_MAX} ids, not ${connectionIds.length}`,
     );
   }
   return [...new Set(connectionIds.map(requireConnectionId))];

@@ -101,8 +101,8 @@ async function compareAndSet(
   let revision = revisionOf(state, expected);
   if (revision === undefined) {
     const found = await state.get(key);
-    // An ETag contains the cluster's id, which a node does not know before it has joined its cluster. The read
-    // above has waited until then, so the ETag can be compared now.
+    // An ETag contains the cluster's id, which a node does not know before it has joined its cluster. The
+    // read above resolves only after the node has joined, so the ETag can be compared now.
     revision = revisionOf(state, expected);
     if (revision === undefined) {
       return compared(cluster, key, { done: false, revision: found?.revision ?? 0 });

@@ -151,7 +151,9 @@ function withRoutes(options: BunServeOptions): BunServeOptions {
   return { ...options, routes: Object.fromEntries(PATTERNS.map((pattern) => [pattern, options.fetch])) };
 }
 
-/** Returns the path in `url`, or undefined if the client has sent other segments than those in `url`. */
+/**
+ * Returns the path in `url`, or undefined unless its segments match those that the client sent (`params`).
+ */
 function sentPath(url: string, params: BunRequest["params"]): string | undefined {
   const { pathname } = new URL(url);
   if (params === undefined) return undefined;

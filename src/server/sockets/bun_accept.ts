@@ -41,8 +41,8 @@ export interface Accepting {
 
 /**
  * Calls `serveOn` to open the port. Closes the port while there are too few free descriptors, because Bun
- * would otherwise try to accept the next connection all the time. Connections stay open meanwhile, but Bun
- * closes those that send no request within 12 s.
+ * would otherwise keep trying to accept the next connection in a busy loop. Existing connections stay open
+ * meanwhile, but Bun closes those that send no request within 12 s.
  */
 export function acceptWithRoom(
   serveOn: (port: number) => StoppableServer,

@@ -166,7 +166,9 @@ const corks = new Corks(queueMicrotask);
 class BunSocket implements RawSocket {
   owner: ServerSocket | undefined = undefined;
   readonly #ws: BunWebSocket;
-  /** Undefined if the next message can be sent immediately. */
+  /**
+   * The messages held back until the end of the turn. Undefined if the next message can be sent immediately.
+   */
   #held: (string | Uint8Array<ArrayBuffer>)[] | undefined = undefined;
   #heldBytes = 0;
   /** The turn in which a message was last sent immediately. */

@@ -14,7 +14,7 @@ export interface ServerTls extends Certificate {
   readonly rejectUnauthorized: boolean;
 }
 
-/** Clients need a certificate only if the option `caFile` names its authority (mutual TLS). */
+/** Requires a certificate from clients (mutual TLS) only if the option `caFile` is set. */
 export function serverTls(certificate: Certificate): ServerTls {
   const isMutual = certificate.ca !== undefined;
   return { ...certificate, requestCert: isMutual, rejectUnauthorized: isMutual };

@@ -1,6 +1,6 @@
 /** A socket that holds back the messages of the current turn of the event loop. */
 export interface Corked {
-  /** Sends these messages. */
+  /** Sends the messages that were held back. */
   uncork(): void;
 }
 

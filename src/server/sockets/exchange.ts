@@ -17,7 +17,7 @@ import { isPlainPath } from "./plain_path.ts";
 export interface WantedUpgrade extends UpgradeOptions {
   readonly open: OpenSocket;
   /**
-   * The client in the count of the `ConnectionLimiter`. Undefined for other nodes, which are not counted.
+   * The client's entry in the `ConnectionLimiter`. Undefined for other nodes, which are not counted.
    */
   readonly visit: Visit | undefined;
 }
@@ -45,9 +45,9 @@ const KEY = /^[A-Za-z0-9+/]{22}==$/;
  * Runs the request handler for one request, on every runtime. If the handler throws, the answer has the
  * status 500.
  *
- * An upgrade is only noted here. The adapter carries it out after the handler has returned, so middleware
- * that runs after the route can still refuse it. The middleware sees an ordinary response, because most
- * runtimes cannot construct one with the status 101.
+ * This function only records that the handler wants an upgrade. The adapter carries it out after the handler
+ * has returned, so middleware that runs after the route can still refuse it. The middleware sees an ordinary
+ * response, because most runtimes cannot construct one with the status 101.
  *
  * `path` is the path exactly as the client has sent it. It is undefined if the runtime has changed the path in
  * `request.url` and does not show the original. Such a request is refused.

@@ -37,8 +37,8 @@ const PROGRESS_BYTES = 16_384;
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 /**
- * How often to check for requests whose headers are late, in milliseconds. A shorter `heartbeatTimeoutMs` takes
- * precedence. Headers may take up to twice this time.
+ * The longest interval between checks for requests whose headers are late, in milliseconds. The interval is
+ * `heartbeatTimeoutMs` if that is shorter. The timeout for headers is two intervals.
  */
 const HEADERS_CHECK_MS_MAX = 30_000;
 /**
@@ -336,7 +336,10 @@ class Frames {
     return this.#frame = frameOf(data);
   }
 
-  /** Must be called before a message is written. Afterwards, the sender may change its array and send it again. */
+  /**
+   * Clears the cached frame. Must be called before a message is written, because the sender may then reuse
+   * the same array for different bytes.
+   */
   forget(): void {
     this.#data = this.#frame = undefined;
   }
@@ -391,9 +394,9 @@ class NodeSocket implements RawSocket {
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
-    // After a reset, the ws package still reports an open socket for a while, and may still deliver hundreds
-    // of messages. The answers to them are dropped here, because the ws package would create an error with a
-    // stack for each answer.
+    // After a TCP reset, the ws package still reports an open socket for a while, and may still deliver
+    // hundreds of messages. The answers to them are dropped here, because the ws package would create an
+    // error with a stack for each answer.
     if (this.#tcp.destroyed || this.#webSocket.readyState !== this.#webSocket.OPEN) return false;
     if (this.#fragments !== undefined || data.length > FRAGMENT_BYTES) {
       this.#fragments ??= this.#newFragments();
@@ -496,8 +499,8 @@ function attach(
       socket.heard();
     });
   }
-  // While a message is unfinished, pings and pongs do not count: even a client that answers pings must go on
-  // with its message.
+  // While a message is unfinished, pings and pongs do not reset the heartbeat timeout. So a client cannot
+  // keep its message unfinished forever by answering pings.
   const heard = (): void => {
     if (meter.unfinishedBytes === 0) socket.heard();
   };

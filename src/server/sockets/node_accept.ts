@@ -10,8 +10,8 @@ import type { ListenSettings } from "../contract.ts";
 
 /**
  * How many new connections may wait until this process accepts them. If strangers keep this queue full, a node
- * that joins has to wait behind them. In a longer queue, it would wait longer than its timeout of 5 s. A much
- * shorter queue would often have no room for it.
+ * that joins has to wait behind them. With a longer queue, that wait would exceed the node's timeout of 5 s.
+ * A much shorter queue would often have no room for the node.
  */
 const BACKLOG = 1_024;
 /** A listener on Deno is tested when it has accepted no connection for this long. */
@@ -48,8 +48,8 @@ export async function acceptOn(server: Server, settings: ListenSettings): Promis
 }
 
 /**
- * When there are more than `connectionsMax` connections, closes the oldest ones without a request. Strangers
- * who open connections and send nothing can then not keep others out.
+ * When there are more than `connectionsMax` connections, closes the oldest ones without a request. So an
+ * attacker cannot lock clients out by opening connections and sending nothing.
  */
 export function closeIdleAbove(server: Server, connectionsMax: number): void {
   let open = 0;

@@ -1,11 +1,11 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { ResolvedLimits } from "../limits.ts";
 
-/** A client may send in one burst as much as its limits allow in this many ms. */
+/** The size of a burst: a client may send this many milliseconds' worth of its rate limits at once. */
 const BURST_MS = 250;
 /** How often the event loop is tested while clients send much. */
 const TEST_MS = 50;
-/** The event loop is overloaded if a timer fires this much too late. */
+/** The event loop counts as overloaded if a timer fires this many milliseconds late. */
 const LATE_MS = 50;
 /** While the server is overloaded, it lowers the limits of its clients, but never below this share of them. */
 const SHARE_MIN = 0.01;
@@ -35,7 +35,9 @@ export class Pace {
     return this.#limits.bytesPerSecond * this.#share / 1_000;
   }
 
-  /** Called when a client has used up its allowance. The event loop is tested for as long as this happens. */
+  /**
+   * Called when a client has used up its allowance. Event loop lag is measured while these calls continue.
+   */
   busy(): void {
     this.#isBusy = true;
     if (this.#test === undefined) this.#testLater();

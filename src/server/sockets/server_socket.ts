@@ -144,7 +144,7 @@ export class ServerSocket implements Socket {
   }
 
   close(code: number, reason: string): void {
-    // Once the socket is closing, the owner no longer learns which messages were sent.
+    // Sends held-back messages first, because messages are no longer reported as sent once closing has begun.
     this.uncork();
     if (this.#state !== "open") return;
     this.closing();
@@ -183,7 +183,7 @@ export class ServerSocket implements Socket {
     this.terminate();
   }
 
-  /** Counts messages and bytes that have arrived. If there are too many, reads no more for a while. */
+  /** Counts messages and bytes that have arrived. Pauses reading if the client exceeds its allowance. */
   arrived(messages: number, bytes: number): void {
     if (this.#pace === undefined || this.#state === "ended") return;
     this.#allowance ??= new Allowance(this.#pace);

@@ -140,29 +140,33 @@ describe("nodes with 512 MB of memory and 1,024 file descriptors", () => {
     SECONDS * 1_000 + 5 * PATIENCE_MS,
   );
 
-  test.each(RUNTIMES)("a node joins a node on %s during 1,360 attacks a second", async (runtime) => {
-    const flooded = await AttackedNode.start(runtime, "flooded", []);
-    const perSecond = 1_360;
-    const attacker = startAttacker({
-      ports: [flooded.port],
-      connections: 20 * perSecond,
-      perSecond,
-      holdMs: 1_000,
-      kinds: ["pretends to be a node"],
-    });
-    let joining: AttackedNode | undefined;
-    try {
-      // The attack has begun when the node logs that it refuses the attackers.
-      await flooded.child.waitFor(/refused another node/);
-      await sleep(systemClock, 2_000);
-      joining = await AttackedNode.start("bun", "joining", [flooded.port]);
-      const from = performance.now();
-      await joining.child.waitFor(/^up flooded$/m, 10_000);
-      report("joins under a flood", { flooded: runtime, tookMs: Math.round(performance.now() - from) });
-    } finally {
-      await attacker.kill();
-      await joining?.child.kill();
-      await flooded.child.kill();
-    }
-  }, PATIENCE_MS);
+  test.each(RUNTIMES)(
+    "a node on %s accepts a new peer while it gets 1,360 hostile connections a second",
+    async (runtime) => {
+      const flooded = await AttackedNode.start(runtime, "flooded", []);
+      const perSecond = 1_360;
+      const attacker = startAttacker({
+        ports: [flooded.port],
+        connections: 20 * perSecond,
+        perSecond,
+        holdMs: 1_000,
+        kinds: ["pretends to be a node"],
+      });
+      let joining: AttackedNode | undefined;
+      try {
+        // The attack has begun when the node logs that it refuses the attackers.
+        await flooded.child.waitFor(/refused another node/);
+        await sleep(systemClock, 2_000);
+        joining = await AttackedNode.start("bun", "joining", [flooded.port]);
+        const from = performance.now();
+        await joining.child.waitFor(/^up flooded$/m, 10_000);
+        report("joins under a flood", { flooded: runtime, tookMs: Math.round(performance.now() - from) });
+      } finally {
+        await attacker.kill();
+        await joining?.child.kill();
+        await flooded.child.kill();
+      }
+    },
+    PATIENCE_MS,
+  );
 });

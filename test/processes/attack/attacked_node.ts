@@ -22,7 +22,7 @@ const WANTS_MORE = "more";
 const MORE = "m".repeat(65_536);
 
 const job = JSON.parse(process.env["FLOTILLA_ATTACKED"] ?? "") as AttackedJob;
-// A test cannot limit the memory of a runtime, so this only makes the library see a limit.
+// The test cannot really limit the memory of the process, so it reports a fake limit to the library.
 process.constrainedMemory = () => job.memoryBytes;
 
 const say = (message: string, fields: object = {}): void => console.log(message, JSON.stringify(fields));

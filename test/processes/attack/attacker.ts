@@ -8,7 +8,7 @@ import process from "node:process";
 
 export interface AttackerJob {
   readonly ports: readonly number[];
-  /** How many connections to open in all, and in each second. */
+  /** How many connections to open in total. */
   readonly connections: number;
   readonly perSecond: number;
   /** The longest time for which a connection is kept. */
@@ -30,7 +30,7 @@ const FLOOD_MS = 250;
 /** The tiny messages that a client sends at once, every `FLOOD_MS`. */
 const FLOOD = frame(new Uint8Array(1)).toString("latin1").repeat(250);
 
-/** Returns a text frame of a client with the mask 0 (RFC 6455, 5.2). */
+/** Returns a client's text frame. Its masking key is 0, so the payload stays unchanged (RFC 6455, 5.2). */
 function frame(payload: Uint8Array): Buffer {
   return Buffer.concat([Buffer.from([0x81, 0x80 | payload.length, 0, 0, 0, 0]), payload]);
 }
@@ -110,7 +110,7 @@ function attack(): void {
     ATTACKS[kind]?.(tcp);
   });
   tcp.on("error", () => {});
-  // Reads what arrives, and closes the connection when the other end does.
+  // Discards incoming data. A socket that is not read would not notice when the node closes it.
   tcp.on("data", () => {});
   const isReset = opened % 2 === 0;
   const end = setTimeout(() => isReset ? tcp.resetAndDestroy() : tcp.destroy(), Math.random() * job.holdMs);

@@ -14,8 +14,8 @@ interface HonestClient {
 }
 
 /**
- * Clients that send each other numbered messages, each to a client of the next node. Counts what is missing,
- * and measures how long the messages take.
+ * Clients that each send numbered messages to a client of the next node. This class counts missing messages
+ * and measures latency.
  */
 export class HonestClients implements Disposable {
   /** Each client sends to the next one in this list, and the last one to the first. */

@@ -122,7 +122,7 @@ export class LeavingFleet implements AsyncDisposable {
   /** The outcomes by connectionId and message number. */
   readonly #outcomes = new Map<string, Map<number, Outcome>>();
   #next = 0;
-  /** How many clients have been connected in total. Their numbers are part of their ids. */
+  /** Counts all clients ever connected, to give each a unique id. */
   #clients = 0;
   #sending: ReturnType<typeof setInterval> | undefined;
   #underWay = 0;

@@ -12,7 +12,7 @@ const CLIENTS = scale(30, 600);
 for (const mesh of share(MESHES, 0, 2)) {
   describe.skipIf(mesh.isBroker && withoutBrokers)(`over ${mesh.name}`, () => {
     test(
-      "after a rolling restart all clients are connected, and no message was repeated or wrongly reported",
+      "after a rolling restart all clients are connected, and no message was duplicated or falsely reported as delivered",
       async () => {
         await using fleet = await LeavingFleet.start(mesh, ["bun", "deno", "node"]);
         await fleet.connect(CLIENTS, PLAIN_SHARE);

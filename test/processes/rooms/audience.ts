@@ -51,7 +51,8 @@ export class Listener {
   }
 
   #join(node: string): void {
-    // The event also comes to clients that stayed, after their node was separated from other nodes.
+    // `subscribed` also fires without a reconnect, after the client's node was cut off from other nodes. The
+    // current stay then continues.
     if (this.stays.at(-1)?.to !== Infinity) this.stays.push({ node, from: Date.now(), to: Infinity });
   }
 
@@ -72,7 +73,7 @@ export class Listener {
 
 export interface Publication {
   readonly number: number;
-  /** The publisher's node. Undefined if the publisher moved before it had the result. */
+  /** The publisher's node. Undefined if the publisher moved to another node during the call. */
   readonly node: string | undefined;
   readonly room: string;
   readonly from: number;
@@ -87,7 +88,7 @@ export class Publishers {
   failed = 0;
   #number = 0;
   readonly #inFlight = new Set<Promise<void>>();
-  /** By the node on which a client started. */
+  /** The publishing clients, keyed by the node to which each first connected. */
   readonly #clients = new Map<string, FlotillaClient>();
 
   async start(node: string, url: string): Promise<void> {

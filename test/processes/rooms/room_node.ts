@@ -27,7 +27,7 @@ const note = (line: string): void => appendFileSync(job.log, `${Date.now()} ${li
 
 let isCut = false;
 
-/** Returns a transport that loses all packets while `isCut`. */
+/** Wraps `transport` so that it drops all packets while `isCut` is true. */
 function cuttable(transport: ClusterTransport): ClusterTransport {
   const filtered = (sink: TransportSink): TransportSink => ({
     packet(from, packet, path) {

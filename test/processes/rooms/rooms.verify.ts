@@ -23,10 +23,13 @@ const ROOMS = ["room:1", "room:2", "plain"];
 const LISTENERS_PER_ROOM = 4;
 const PUBLICATIONS_PER_TURN = 2;
 const TURN_MS = 20;
-/** A short cut only makes a node suspect. After a long one, the other nodes consider it down. */
+/**
+ * How long a node is cut off. Its peers only suspect it during a short cut, but declare it down during a long
+ * one.
+ */
 const CUT_MS = { short: 3_000, long: 7_000 };
 const FAULT_PAUSE_MS = 4_000;
-/** How long a message may take on a busy machine until it has arrived. */
+/** How long a message may take to arrive on a busy machine. */
 const ARRIVAL_MS = 5_000;
 
 class RoomNode {
@@ -197,7 +200,8 @@ function check(
     const { number, node, room, from, to, connections, unknown } = publication;
     const inRoom = listeners.filter((listener) => listener.room === room);
     const reached = inRoom.filter(({ received }) => received.has(number)).length;
-    // `connections` also counts connections that ended while the message was on its way.
+    // The reported number of receivers (`connections`) may include clients that disconnected while the
+    // message was in flight.
     const lost = inRoom.reduce((sum, each) => sum + each.lostDuring(from - ARRIVAL_MS, to + ARRIVAL_MS), 0);
     if (connections > reached + lost) {
       problems.push(

@@ -56,7 +56,7 @@ describe("on tiny histories", () => {
   );
 
   test(
-    "if writes to two keys have unknown outcomes, the checker accepts all linearizable histories and only few others",
+    "with unknown outcomes of writes to two keys, the checker accepts every linearizable history and rarely a non-linearizable one",
     () => {
       const { differ } = compare(2, 0.25);
       expect(differ.filter(([, truth]) => truth)).toEqual([]);

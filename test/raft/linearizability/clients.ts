@@ -48,8 +48,8 @@ export interface ClientsOptions {
 /** The shares of `get`, `set` and `compareAndSet` among all calls. The remaining calls are deletes. */
 const GETS = 0.4, SETS = 0.3, COMPARES = 0.22;
 /**
- * The share of compare-and-sets that expect that the key does not exist. A client always expects this if it
- * does not know the revision of the key.
+ * The share of compare-and-sets that expect a missing key. In addition, a client expects a missing key
+ * whenever it does not know the key's revision.
  */
 const EXPECTS_NOTHING = 0.15;
 

@@ -16,8 +16,8 @@ export class Entries {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   /**
-   * One bit for each interval, set if it is taken. Each 16 bits form a word, and each word becomes one
-   * character in the result of `key()`.
+   * One bit for each interval, set once the search has put the interval in order. `key()` turns each 16-bit
+   * word into one character.
    */
   readonly #bits: Uint16Array;
   /** The rank of each write with a known revision: 0 for the lowest revision, 1 for the next, and so on. */

@@ -1,8 +1,8 @@
 /**
- * Uses the map through the HTTP API of a node. Clients of real processes need this. It uses `node:http`,
- * because this API distinguishes a refused connection from a broken one. It opens a new connection for each
- * request. If connections were reused, Deno would repeat a write when a connection breaks, and the test would
- * report that the map has applied the write twice.
+ * A client that accesses the map through a node's HTTP API, for tests with real processes. It uses
+ * `node:http`, which distinguishes a refused connection from a broken one. Each request opens a new
+ * connection: Deno repeats a request when a reused connection breaks, and the test would then blame the map
+ * for applying a write twice.
  */
 import { Agent, type IncomingMessage, request } from "node:http";
 import type { KeyValue } from "./clients.ts";

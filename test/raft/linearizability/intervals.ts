@@ -112,7 +112,7 @@ function tightened(intervals: readonly Interval[]): Intervals {
     from: interval.from,
     to: interval.to,
   })).filter(({ revision }) => revision > 0);
-  // The write of a revision comes before the operations that have only read the revision.
+  // Sorts by revision. Within one revision, the write comes before the reads.
   shown.sort((a, b) => a.revision - b.revision || Number(b.writes) - Number(a.writes));
   const wrong = clashOf(shown) ?? disorderOf(shown);
   if (wrong !== undefined) return wrong;
@@ -140,7 +140,10 @@ function clashOf(shown: readonly Shown[]): Wrong | undefined {
   return undefined;
 }
 
-/** Makes the intervals of the writes shorter. Returns an explanation if an interval ends before it begins. */
+/**
+ * Narrows the time interval of each write, using the order of the revisions. Returns an explanation if an
+ * interval then ends before it begins.
+ */
 function disorderOf(shown: readonly Shown[]): Wrong | undefined {
   let latestCall: Shown | undefined, earliestReturn: Shown | undefined;
   for (const each of shown) {

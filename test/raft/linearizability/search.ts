@@ -31,7 +31,7 @@ export interface Found {
 }
 
 interface Frame {
-  /** The number of operations that were taken before this state. */
+  /** How many operations the search had put in order when it reached this state. */
   readonly taken: number;
   readonly register: Register;
   options: readonly number[];
@@ -97,7 +97,10 @@ function deadEndAt(list: Entries, register: Register): DeadEnd {
   return { taken: list.taken.map(at), register, blocked };
 }
 
-/** The key contains the length of the value. Otherwise different registers could have the same key. */
+/**
+ * Returns a string that identifies the register. The length prefix distinguishes an empty value from a
+ * missing one.
+ */
 function registerKey({ value, revision, exact, unseen }: Register): string {
   return `${revision}/${exact}/${unseen}/${value === undefined ? "" : `${value.length}/${value}`}`;
 }
@@ -112,7 +115,7 @@ function takeWhatChangesNothing(list: Entries, before: Register): Register {
       if (next === undefined || !isSame(next, register)) continue;
       register = next;
       list.take(index);
-      // Now that this operation is taken, others may have become possible.
+      // With this operation placed in the order, further operations may be able to follow.
       again = true;
     }
   }

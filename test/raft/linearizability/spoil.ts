@@ -44,7 +44,7 @@ export const SPOILERS: Readonly<
   "a write with a lower revision than one that had returned before its call": (random, history) =>
     oneOf(random, history, (operation) => {
       const newest = Math.max(0, ...doneBefore(history, operation).map(revisionOf));
-      // The new revision is not an integer, so that no other write can have the same one.
+      // A fractional revision cannot collide with the revision of another write.
       return operation.answer?.kind !== "done" || newest === 0
         ? undefined
         : { kind: "done", revision: newest - 0.5 };

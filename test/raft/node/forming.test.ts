@@ -42,7 +42,7 @@ describe("forming a cluster", () => {
     await sim.stop();
   });
 
-  test("a node with an empty list forms a cluster by itself at once, and nodes that list it join", async () => {
+  test("a node with an empty node list forms a cluster alone at once, and other nodes can join by listing it", async () => {
     const sim = new SimRaft(3);
     const a = await sim.node("a");
     await sim.led([a], 1_000);
@@ -80,7 +80,7 @@ describe("node lists that differ", () => {
     ["one node expects a number", { a: ["b"], b: [] }],
   ];
   for (const [name, nodes] of lists) {
-    test(`nodes form no cluster if their lists differ, and report both lists: ${name}`, async () => {
+    test(`nodes with different node lists form no cluster, and report both lists: ${name}`, async () => {
       const sim = new SimRaft(5);
       const counts = name === "one node expects a number" ? { b: 2 } as Record<string, number> : {};
       for (const [id, others] of Object.entries(nodes)) {
@@ -110,7 +110,7 @@ describe("node lists that differ", () => {
     await sim.stop();
   });
 
-  test("two clusters of one node each become one cluster if neither has data", async () => {
+  test("two single-node clusters merge if neither has data", async () => {
     const sim = new SimRaft(7);
     sim.hub.partition([["a"], ["b"]]);
     await sim.node("a");
@@ -121,7 +121,7 @@ describe("node lists that differ", () => {
     await sim.stop();
   });
 
-  test("if two clusters of one node each have data, one of them stops accepting writes and reports both node lists", async () => {
+  test("if two single-node clusters meet and both have data, one stops accepting writes and reports both node lists", async () => {
     const sim = new SimRaft(8);
     sim.hub.partition([["a"], ["b"]]);
     const a = await sim.node("a");

@@ -22,7 +22,7 @@ const PATIENCE_MS = 4_000;
 const CALL_MS = 2_000;
 const REFUSALS = ["no-leader", "not-running", "backpressure"];
 
-/** Returns the map as the clients of `node` use it. */
+/** Wraps the map of `node` for the test's clients, with a time limit on each call. */
 function storeOf(sim: SimRaft, node: SimRaftNode): KeyValue {
   const bounded = <Value>(act: () => Promise<Value>): Promise<Value> =>
     new Promise((resolve, reject) => {

@@ -231,7 +231,7 @@ describe("the replicated map", () => {
     expect(await codeOf(Promise.resolve().then(() => sim.nodes[0]?.map.get("k")))).toBe("not-running");
   });
 
-  test("neither the leader nor a follower proposes a write twice if it takes seconds under load", async () => {
+  test("neither the leader nor a follower proposes a write twice, even if committing it takes seconds under load", async () => {
     const faults = { latencyMs: 1, bytesPerSecond: 200_000 };
     const sim = new SimRaft(39, { features: ["lossless"], packetBytesMax: 8_192, faults });
     const nodes = await sim.listed(["a", "b", "c"]);
@@ -243,7 +243,7 @@ describe("the replicated map", () => {
       const writes = Array.from({ length: 300 }, () => writer.map.set("k", new Uint8Array(1_000)));
       await sim.settle(Promise.all(writes));
       expect(sim.clock.now() - from).toBeGreaterThan(1_000);
-      // This entry comes after all repeated proposals, if there are any.
+      // Once this write is committed, any duplicate proposals are committed too and show in the commit index.
       await sim.settle(writer.map.set("k", "v"));
       expect(leader.map.revision).toBe(revision + 301);
       expect(leader.raft.view().commitIndex).toBe(before + 301);
@@ -339,7 +339,7 @@ describe("leases", () => {
     await sim.stop();
   });
 
-  test("a restarted node does not get the lease of its former process", async () => {
+  test("a node does not inherit the lease that it held before a restart", async () => {
     const [sim, a] = await three(46, { disk: true });
     const first = await sim.settle(a.map.acquireLease("job", { ttlMs: 3_000 }));
     expect((await sim.settle(a.map.acquireLease("job", { ttlMs: 3_000 })))?.token).toBe(first?.token ?? 0);

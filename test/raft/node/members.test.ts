@@ -9,7 +9,7 @@ const codeOf = (call: Promise<void>): Promise<string> => call.then(() => "done",
 const LEARNERS = (count: number) => (role: string): boolean => role === "learner" && count > 0;
 
 describe("members", () => {
-  test("five of seven nodes vote, and a learner replaces a voter that has been down for long", async () => {
+  test("five of seven nodes vote, and a learner replaces a voter that has been down for `voterReplaceAfterMs`", async () => {
     const sim = new SimRaft(21);
     const ids = ["a", "b", "c", "d", "e", "f", "g"];
     const nodes = await sim.listed(ids, { voterReplaceAfterMs: 10_000 });
@@ -61,8 +61,8 @@ describe("members", () => {
   });
 
   test("a removed leader does not join again by itself, even if it was removed soon after the first election", async () => {
-    // `servedMs` is the time from the leader's election to its removal. With some of these times, the other
-    // nodes tell the old leader that it was removed before they have elected a new one.
+    // `servedMs` is the time from the leader's election to its removal. For some values, the old leader
+    // learns of its removal before the other nodes have elected a new leader.
     for (const servedMs of [0, 50, 1_000, 3_000]) {
       const sim = new SimRaft(39 + servedMs);
       const nodes = await sim.listed(["a", "b", "c"]);
@@ -76,7 +76,7 @@ describe("members", () => {
     }
   });
 
-  test("every node reports all members with their vote, status and incarnation", async () => {
+  test("every node reports each member's right to vote, status and incarnation", async () => {
     const sim = new SimRaft(28);
     const [a, b, c] = await sim.listed(["a", "b", "c"]) as [SimRaftNode, SimRaftNode, SimRaftNode];
     await sim.led();
@@ -239,7 +239,7 @@ describe("members", () => {
     await sim.led();
     expect((await sim.settle(c.map.get("k3")))?.value.byteLength).toBe(700_000);
     expect(c.map.revision).toBe(14);
-    // The events reported everything that the snapshot changed.
+    // The node has emitted an event for every key that the snapshot changed.
     expect([...cached].sort()).toEqual([["k0", 11], ["k1", 12], ["k2", 13], ["k3", 14]]);
     await sim.stop();
   });

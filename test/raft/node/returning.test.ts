@@ -11,8 +11,8 @@ import { memberWith } from "../../../src/raft/storage/stored_member.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
 
 /**
- * A long frame. A test sends many copies to use the whole bandwidth, as streams do. Raft drops them, because
- * they are for another cluster.
+ * A long frame that Raft drops, because it is for another cluster. A test sends many copies to saturate a
+ * link, as streams would.
  */
 const ELSEWHERE = encodeFrame({
   kind: "message",
@@ -34,7 +34,7 @@ async function read(sim: SimRaft, { map }: SimRaftNode, key: string): Promise<st
 }
 
 describe("a leader", () => {
-  test("a leader never counts as a voter that is down, so no learner replaces it after `voterReplaceAfterMs`", async () => {
+  test("a leader never considers itself down, so no learner replaces it after `voterReplaceAfterMs`", async () => {
     const sim = new SimRaft(51);
     const ids = ["a", "b", "c", "d", "e", "f", "g"];
     await sim.listed(ids, { voterReplaceAfterMs: 3_000 });

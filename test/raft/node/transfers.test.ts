@@ -41,7 +41,7 @@ describe("a frame that is sent in parts", () => {
   test("a long frame arrives complete, with at most 1 MiB in flight", () => {
     const sender = new Transfers(5), receiver = new Transfers(5);
     const there = new FakeSession(), back = new FakeSession();
-    // These bytes are longer than any single frame that the links accept.
+    // This payload exceeds the maximum frame size of the links.
     const bytes = new Uint8Array(33 * MIB + 1);
     for (let at = 0; at < bytes.byteLength; at += 997) bytes[at] = at;
     sender.send(there.session, "welcome", bytes);
@@ -71,7 +71,7 @@ describe("a frame that is sent in parts", () => {
     expect(there.sent).toHaveLength(4);
   });
 
-  test("a receiver refuses parts of long frames that exceed the announced length, are empty, or belong to too many frames", () => {
+  test("a receiver refuses a part that is empty, exceeds its frame's announced length, or starts too many concurrent transfers", () => {
     const content = new Uint8Array(10), part = { kind: "part", total: 15, content } as const;
     const { session } = new FakeSession();
     const receiver = new Transfers(5);

@@ -9,8 +9,8 @@ const IDS = ["a", "b"];
 const STILL_MS = 70;
 const GOING_MS = 30;
 /**
- * Within this time, a less suitable leader must hand over the leadership. It does so two seconds after its
- * measurements have become stable.
+ * If the slow node is elected, it must hand over the leadership within this time. It does so two seconds
+ * after its measurements have become stable.
  */
 const SETTLED_MS = 15_000;
 
@@ -37,25 +37,33 @@ async function elect(sim: SimRaft): Promise<SimRaftNode> {
 }
 
 describe("two nodes", () => {
-  test("if one of two nodes is slow, the other leads after at least nine of ten elections", async () => {
-    let elected = 0, leads = 0;
-    const elections = scale(5, 50);
-    for (const slow of IDS) {
-      const sim = new SimRaft(71);
-      const nodes = await sim.listed(IDS);
-      await sim.led();
-      slowDown(sim, nodes[IDS.indexOf(slow)] as SimRaftNode);
-      for (let election = 0; election < elections; election++) {
-        if ((await elect(sim)).nodeId !== slow) elected++;
-        await sim.clock.advance(SETTLED_MS);
-        if ((await sim.led()).nodeId !== slow) leads++;
+  test(
+    "if one of two nodes is slow, the faster node ends up as leader after at least 90% of the elections",
+    async () => {
+      let elected = 0, leads = 0;
+      const elections = scale(5, 50);
+      for (const slow of IDS) {
+        const sim = new SimRaft(71);
+        const nodes = await sim.listed(IDS);
+        await sim.led();
+        slowDown(sim, nodes[IDS.indexOf(slow)] as SimRaftNode);
+        for (let election = 0; election < elections; election++) {
+          if ((await elect(sim)).nodeId !== slow) elected++;
+          await sim.clock.advance(SETTLED_MS);
+          if ((await sim.led()).nodeId !== slow) leads++;
+        }
+        await sim.stop();
       }
-      await sim.stop();
-    }
-    const all = elections * IDS.length;
-    report("elections of two with one slow", { elections: all, betterElected: elected, betterLeads: leads });
-    expect(leads / all).toBeGreaterThanOrEqual(0.9);
-  }, 85_000);
+      const all = elections * IDS.length;
+      report("elections of two with one slow", {
+        elections: all,
+        betterElected: elected,
+        betterLeads: leads,
+      });
+      expect(leads / all).toBeGreaterThanOrEqual(0.9);
+    },
+    85_000,
+  );
 
   test("two disconnected nodes accept no writes and have no leader, and continue when they are connected again", async () => {
     const sim = new SimRaft(72);

@@ -167,7 +167,7 @@ describe("a witness process", () => {
     },
   );
 
-  test("a witness process has no vote while three nodes hold the state, and gets it back when two are left", async () => {
+  test("a witness process has no vote while three nodes hold the state, and regains its vote when two are left", async () => {
     const { sim, nodes: [a, b, w] } = await witnessed(36, { disk: true });
     const c = await sim.node("c", { nodes: ["a", "b", "w"], disk: true, witness: "w" });
     await sim.clock.runUntil(() => c.raft.view().role === "follower", 20_000);

@@ -137,7 +137,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
   );
 
   test(
-    "while both nodes are connected, no acknowledged write is lost when the leader is killed",
+    "no acknowledged write is lost if the leader is killed while it is connected to the other node",
     async () => {
       const random = seededRandom(66);
       let writes = 0;

@@ -132,8 +132,8 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
   };
 
   /**
-   * Disconnects the nodes again and again until one of them continues alone. It can do so only if the witness
-   * has a vote.
+   * Waits until the witness has a vote. To find out, disconnects the nodes repeatedly until one of them
+   * accepts writes alone.
    */
   const witnessed = async (pair: Pair): Promise<void> => {
     await until("one node continues alone", async () => {
@@ -146,7 +146,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
   };
 
   test(
-    "of two disconnected nodes, at most one accepts writes, and neither does if Redis does not answer",
+    "at most one of two disconnected nodes accepts writes, and both refuse writes while Redis is unresponsive",
     async () => {
       await using pair = await Pair.start(redis.url);
       await pair.together();

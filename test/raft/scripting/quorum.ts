@@ -16,7 +16,7 @@ import { type Command, type Directive, numberFrom, ScriptError, valuesOf } from 
 
 const VOTES: Record<VoteResult, string> = { won: "VoteWon", lost: "VoteLost", pending: "VotePending" };
 
-/** How etcd prints votes in the error that it returns for a wrong number of votes. */
+/** How etcd prints each vote in its error message about a wrong number of votes. */
 const AS_NUMBERS: Readonly<Record<string, string>> = { _: "0", n: "1", y: "2" };
 
 export function runQuorum({ command }: Directive): string {
@@ -72,9 +72,9 @@ function decide(
 }
 
 /**
- * Returns `result`, after checking that equivalent quorums give the same result. For example, it makes no
- * difference which half of a joint configuration is the outgoing one. Each different result is added at the
- * start of the text, so that the script fails.
+ * Returns `result`. The quorums in `others` are equivalent (for example, with the halves of a joint
+ * configuration swapped) and must give the same result. Any result that differs is prepended to the returned
+ * text, which makes the script fail.
  */
 function differing(
   result: string,

@@ -14,7 +14,8 @@ export interface Difference {
 /** Log lines of etcd. The scripts contain them, but the core here does not print them. */
 const LOG_LINE = /^\s*(DEBUG|INFO|WARN|ERROR) /;
 /**
- * The lines of progress bars in quorum scripts: a heading and a line for each voter. They are not compared.
+ * Matches the lines of the bar charts in quorum scripts: a heading, and one bar for each voter. These lines
+ * are ignored when the output is compared.
  */
 const BAR_LINE = /^ +idx$|^[x>?][x> ]* +\d+ +\(id=\d+\)$/;
 

@@ -151,8 +151,8 @@ export class Checker {
     }
     const voters = raw?.status().configuration.voters;
     for (const half of voters === undefined ? [] : [voters.incoming, voters.outgoing]) {
-      // If a member no longer exists, it has lost its disk. It still counts, because it had stored the entry
-      // before.
+      // A member that no longer exists has lost its disk. It still counts towards the majority, because it
+      // may have stored the entry before the loss.
       const has = (id: RaftId): boolean => {
         const holder = this.#machines.find((each) => each.raftId === id);
         return holder === undefined || holder.disk.isDurable(index, term);

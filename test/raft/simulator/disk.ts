@@ -13,10 +13,7 @@ export type Write =
   | { readonly type: "hard-state"; readonly hardState: HardState }
   | { readonly type: "compact"; readonly snapshot: Snapshot; readonly keepFrom: number };
 
-/**
- * The content of the disk, either with the write cache or without it. After a crash, only the content without
- * the write cache is left.
- */
+/** One view of the disk's content: either including the writes in the cache, or only the durable writes. */
 class Layer {
   hardState: HardState | undefined;
   snapshot: Snapshot | undefined;

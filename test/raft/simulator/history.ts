@@ -24,10 +24,7 @@ export class History {
   readonly #confStates: { readonly index: number; readonly confState: string }[] = [];
   #configuration: Configuration = EMPTY_CONFIGURATION;
 
-  /**
-   * Starts a history with the state with which all members begin. This state already covers the first
-   * entries.
-   */
+  /** Starts the history at the members' initial state. All entries up to its index count as committed. */
   constructor({ index: last, term, hash, confState }: AppliedState) {
     for (let index = 0; index <= last; index++) {
       this.#committed.push({ entry: undefined, term: index === 0 ? 0 : term, byTerm: 0, hash });

@@ -14,7 +14,7 @@ export class Network {
   readonly #size: number;
   /** The time until which each link is cut, by sender and receiver. */
   readonly #cutUntil: number[];
-  /** The time until which each link is blocked, by sender and receiver. */
+  /** The time until which each link holds back its messages, by sender and receiver. */
   readonly #clogUntil: number[];
   readonly #remembered: { readonly message: Message; readonly from: number; readonly to: number }[] = [];
   #delayMs: number;

@@ -68,9 +68,9 @@ export function planFor(random: Random): Plan {
       heartbeatTicks: between(1, 3),
       preVote: chance(0.8),
       checkQuorum,
-      // If the clock speeds change, the leader's clock may run at half speed and a follower's clock at double
-      // speed. The lease is then a quarter of the election timeout. If the clock speeds do not change, the
-      // lease is slightly shorter than the timeout, because the clocks do not tick at the same moment.
+      // A lease must end before any follower's election timeout. With varying clock speeds, a follower's
+      // clock may run four times as fast as the leader's, so the lease is a quarter of the timeout. With
+      // equal speeds, a small margin is enough, to allow for clocks that tick at different moments.
       leaseTicks: !lease ? 0 : clocks ? ELECTION_TICKS / 4 | 0 : ELECTION_TICKS - 2,
       messageBytesMax: chance(0.5) ? 200 : 65_536,
       inflightMessagesMax: between(1, 8),

@@ -54,8 +54,8 @@ export class Post {
   }
 
   /**
-   * Reports a result to the member on `machine` after a random delay, if the machine is still in the same
-   * run.
+   * Reports a result to the member on `machine` after a random delay, unless the machine has crashed
+   * meanwhile.
    */
   #later(machine: Machine, tell: () => void): void {
     const world = this.#world;

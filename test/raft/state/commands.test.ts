@@ -43,7 +43,7 @@ describe("encoding of commands", () => {
     });
   });
 
-  test("altered bytes of an encoded command are refused, unless they are the encoding of another command", () => {
+  test("a corrupted command is refused, unless its bytes happen to encode another valid command", () => {
     const changes = fc.array(fc.nat(), { minLength: 1, maxLength: 4 });
     let read = 0;
     fc.assert(
@@ -87,7 +87,7 @@ describe("encoding of commands", () => {
   const DELETE = [3, 2, 1, 2, 1, 0x61];
   const A = [1, 0x61];
 
-  test("a delete of a short key takes six bytes", () => {
+  test("a command that deletes a one-letter key is encoded in six bytes", () => {
     expect([...encodeEnvelope(envelope({ kind: "delete", key: "a" }))]).toEqual(DELETE);
   });
 

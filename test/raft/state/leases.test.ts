@@ -12,7 +12,7 @@ const release = (replica: Replica, name: string, token: number): Result | undefi
 const FIRST = FORMATION.tokenFloor + 1;
 
 describe("leases", () => {
-  test("the first lease gets the token after `tokenFloor`, and counts as user data although the map is unchanged", () => {
+  test("the first lease gets the token `tokenFloor` + 1, and counts as user data although the map is unchanged", () => {
     const replica = new Replica();
     expect(acquire(replica, "n", "a")).toEqual({ kind: "leased", token: FIRST, ttlMs: 1_000 });
     const lease = { name: "n", holder: "a", token: FIRST, ttlMs: 1_000, renewedAt: 1 };
@@ -104,7 +104,7 @@ describe("leases", () => {
     expect([...replica.state.leases()].length).toBe(kind === "leased" ? 1 : 0);
   });
 
-  test("a cluster can have 10,000 leases at once, and one more is refused", () => {
+  test("a cluster grants at most 10,000 leases at a time", () => {
     const replica = new Replica();
     for (let lease = 0; lease < LEASES_MAX; lease++) acquire(replica, `n-${lease}`, "a");
     const refused = acquire(replica, "more", "a");

@@ -98,7 +98,7 @@ describe("the map", () => {
     expect(text(replica, "a")).toBe("2");
   });
 
-  test("compare-and-set of null deletes the key if it has the expected revision", () => {
+  test("compare-and-set with the value null deletes the key if it has the expected revision", () => {
     const replica = new Replica();
     replica.set("a", "1");
     expect(cas(replica, "a", 2, null)).toEqual({ kind: "conflict", revision: 1 });
@@ -179,7 +179,7 @@ describe("limits of the map", () => {
 });
 
 describe("listing keys", () => {
-  test("pages return all keys with a prefix, in order and without repeats", () => {
+  test("paging through keys() returns each key with the prefix once, in order", () => {
     const replica = new Replica();
     const keys = ["b/2", "a", "b", "b/1", "b0", "c", "b/10", "b/€", "b/🚢"];
     for (const key of keys) replica.set(key, "1");

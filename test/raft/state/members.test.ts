@@ -54,7 +54,7 @@ describe("members in the replicated state", () => {
     expect(replica.restored().equals(replica)).toBe(true);
   });
 
-  test("a cluster can have 1,024 members, and one more is refused", () => {
+  test("a cluster accepts at most 1,024 members", () => {
     const all = Array.from({ length: MEMBERS_MAX }, (_, place) => member(place + 1));
     const replica = new Replica(ReplicatedState.begin({ ...FORMATION, members: all }));
     expect(replica.result({ kind: "set-member", member: member(9_999) })?.kind).toBe("too-large");
@@ -64,7 +64,7 @@ describe("members in the replicated state", () => {
 });
 
 describe("forming a cluster", () => {
-  test("a new cluster keeps only the last 16 ids of its `lineage`, the clusters from which it was re-formed", () => {
+  test("a new cluster keeps only the ids of its last 16 predecessors in `lineage`", () => {
     const lineage = Array.from({ length: 20 }, (_, place) => `c-${place}`);
     const { state } = new Replica(ReplicatedState.begin({ ...FORMATION, lineage }));
     expect([state.clusterId, state.lineage]).toEqual(["harbour", lineage.slice(4)]);

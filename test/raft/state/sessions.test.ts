@@ -158,24 +158,28 @@ describe("limits of sessions", () => {
     expect(twin.equals(replica)).toBe(true);
   }, 20_000);
 
-  test("when all sessions together have too many results, the least recently used session is removed", () => {
-    const sessions = new Sessions();
-    const full = RESULTS_MAX / RESULTS_PER_SESSION_MAX;
-    for (let id = 1; id <= full; id++) {
-      sessions.open(id);
-      const session = sessions.use(id);
-      for (let sequence = 1; session !== undefined && sequence <= RESULTS_PER_SESSION_MAX; sequence++) {
-        sessions.remember(session, sequence, DONE);
+  test(
+    "the least recently used session is removed when the total number of remembered results exceeds the limit",
+    () => {
+      const sessions = new Sessions();
+      const full = RESULTS_MAX / RESULTS_PER_SESSION_MAX;
+      for (let id = 1; id <= full; id++) {
+        sessions.open(id);
+        const session = sessions.use(id);
+        for (let sequence = 1; session !== undefined && sequence <= RESULTS_PER_SESSION_MAX; sequence++) {
+          sessions.remember(session, sequence, DONE);
+        }
       }
-    }
-    expect(sessions.size).toBe(full);
-    sessions.open(1_000);
-    const session = sessions.use(1_000);
-    if (session === undefined) throw new Error("the session is not open");
-    sessions.remember(session, 1, DONE);
-    expect([sessions.size, sessions.use(1), sessions.use(2)?.id]).toEqual([full, undefined, 2]);
-    expect(sessions.open(1)).toBe(false);
-  }, 20_000);
+      expect(sessions.size).toBe(full);
+      sessions.open(1_000);
+      const session = sessions.use(1_000);
+      if (session === undefined) throw new Error("the session is not open");
+      sessions.remember(session, 1, DONE);
+      expect([sessions.size, sessions.use(1), sessions.use(2)?.id]).toEqual([full, undefined, 2]);
+      expect(sessions.open(1)).toBe(false);
+    },
+    20_000,
+  );
 
   test("the replicated state remembers the last 4,096 removed sessions", () => {
     const sessions = new Sessions();

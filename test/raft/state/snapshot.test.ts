@@ -156,7 +156,7 @@ describe("a re-formed cluster", () => {
     expect(old.equals(before)).toBe(true);
   });
 
-  test("a re-formed cluster has only the new members, and counts all former members as removed", () => {
+  test("a re-formed cluster has only the given members, and counts all other former members as removed", () => {
     const { state } = reformed(rich());
     expect([...state.members()]).toEqual([member(2), member(40)]);
     expect([1, 2, 3, 40].map((raftId) => state.isRemoved(raftId))).toEqual([true, false, true, false]);

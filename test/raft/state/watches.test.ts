@@ -27,7 +27,7 @@ describe("the history of WatchHub", () => {
     expect(hub.revision).toBe(5);
   });
 
-  test("WatchHub returns no changes after a revision that the map has not reached yet", () => {
+  test("when asked for the changes after a future revision, WatchHub returns none until the map has passed that revision", () => {
     const hub = filled(0, 5);
     expect(since(hub, 7)).toEqual([]);
     for (const revision of [6, 7, 8]) hub.push(change(revision));

@@ -180,7 +180,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a storage refuses to start again in its own cluster, because its member would forget its vote and could vote twice in a term", async () => {
+  test("a storage refuses begin() for its current cluster, because forgetting its vote would allow two votes in one term", async () => {
     const storage = await filled();
     refuses(
       storage,
@@ -248,7 +248,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a storage refuses an old snapshot, compacted entries, and a compaction beyond its snapshot", async () => {
+  test("a storage refuses to store an old snapshot, to write at a compacted index, and to compact beyond the snapshot", async () => {
     const storage = await filled();
     storage.compact(snapshotOf(4, 2), 3);
     refuses(
@@ -282,7 +282,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
 
 describe("storage in memory and storage in SQLite", () => {
   test(
-    "both storages have the same content after every change of a long history, even if they are reopened",
+    "the memory and SQLite storages have the same content after each of many changes, even if the SQLite file is reopened",
     async () => {
       const folder = emptyFolder();
       const memory = new MemoryRaftStorage(systemRandom);

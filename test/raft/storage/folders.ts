@@ -25,8 +25,8 @@ export function openIn(dataDir: string, nodeId = "a", hasFailed = false): Promis
 }
 
 /**
- * Returns the name and the content of every file in `folder`. Call this only while no storage in the folder
- * is open. `sqlite_file.ts` explains why.
+ * Returns the name and the content of every file in `folder`. Do not call this while a storage in the folder
+ * is open: reading its files would release SQLite's locks.
  */
 export function filesIn(folder: string): Record<string, string> {
   return Object.fromEntries(

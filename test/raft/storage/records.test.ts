@@ -63,7 +63,7 @@ test("a node can use one folder as a member, then as a witness, and then as the 
   again.close();
 });
 
-test("if a node used a folder only as a witness, it becomes a new member when it uses the folder as a member", async () => {
+test("a member starts with no cluster and an empty log in a folder that only a witness has used", async () => {
   const folder = emptyFolder(), table = await recordsIn(folder);
   table.create("r", "1");
   table.close();

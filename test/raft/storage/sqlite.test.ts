@@ -117,14 +117,14 @@ describe("the file of a member's storage", () => {
     again.close();
   });
 
-  test("without `mustSync`, a storage file still gets a new vote at once, but gets a new commit index only with the next change", async () => {
+  test("without `mustSync`, a new vote is still written to the file at once, but a new commit index waits for the next change", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     const write = (term: number, commit: number, entries: readonly Entry[] = []): void =>
       storage.write({ hardState: { term, vote: 2, commit }, entries, snapshot: undefined, mustSync: false });
     /**
-     * Returns the hard state that would remain if the process was killed now. Reading the files releases the
-     * lock of this process on them. The test does not need the lock.
+     * Returns the hard state that would remain if the process was killed now. As a side effect, copying the
+     * files releases SQLite's lock on them, which does not matter in this test.
      */
     const left = async (): Promise<unknown> => {
       const copy = emptyFolder();
@@ -225,7 +225,7 @@ describe("the data of a former cluster", () => {
     expect(existsSync(`${file}.draft`)).toBe(false);
   });
 
-  test("the reset of a storage without data keeps no copy of the old file", async () => {
+  test("resetting an empty storage leaves no backup file", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     storage.reset();
@@ -366,7 +366,7 @@ describe("a storage file", () => {
     await refused(folder, "malformed", message);
   });
 
-  test("an empty file is used for a new storage", async () => {
+  test("an existing empty file is opened as a new storage", async () => {
     const folder = emptyFolder();
     writeFileSync(join(folder, "raft-a.db"), "");
     const storage = await openIn(folder);

@@ -61,7 +61,7 @@ class Expected {
 }
 
 test(
-  "after a process was killed, every runtime can read all changes that it reported as stored, and no partial change",
+  "every runtime can read all changes that a killed process had reported as stored, and finds no partial change",
   async () => {
     const folder = emptyFolder();
     const expected = new Expected();
@@ -92,7 +92,7 @@ test(
 
 test("on Deno, the storage needs only the permissions to read and to write its folder", async () => {
   const folder = emptyFolder();
-  // The storage does not need `env` and `sys`. The imports of the test need them.
+  // Only the modules that the test imports need `--allow-env` and `--allow-sys`; the storage does not.
   const flags = [
     "--allow-read",
     `--allow-write=${folder}`,

@@ -1,7 +1,4 @@
-/**
- * A commit index may be stored late, together with the next change. It must be stored at once only if
- * something depends on it.
- */
+/** A storage may delay writing a new commit index until the next change, unless a `Ready` has `mustSync`. */
 import { afterAll, describe, expect, test } from "bun:test";
 import { copyFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";

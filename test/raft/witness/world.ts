@@ -234,8 +234,8 @@ export class WitnessWorld {
       for (const { index } of ready.committedEntries) node.applied = index;
       for (const message of ready.messages) {
         this.#post(message);
-        // The core expects a report for each snapshot. The world always reports a failure, although the
-        // snapshot may arrive later.
+        // The core must be told whether each snapshot was delivered. This simulation always reports a
+        // failure, although the snapshot may arrive later.
         if (message.type === "snapshot") raw.reportSnapshot(message.to, false);
       }
       raw.advance();

@@ -18,7 +18,7 @@ const HELD_BYTES_MAX = 64 * 1_048_576;
 const STANDSTILL_MS = 500;
 const PATIENCE_MS = 170_000;
 
-/** Whether curl tells the length of the upload. */
+/** Test cases: whether curl sends a content-length. */
 const LENGTHS = [["with its length", true], ["without a length", false]] as const;
 
 const hasCurl = spawnSync("curl", ["--version"]).status === 0;

@@ -21,7 +21,7 @@ const NAMES = ["tell-tale-node-a", "tell-tale-node-b"] as const;
 const CLUSTER_NAME = "tell-tale-cluster";
 const SECRET = "tell-tale-secret";
 const PAYLOAD = "tell-tale-payload";
-/** How many packets the attacker sends, and how many of each kind every node must have noticed. */
+/** The attacker sends `FORGED` packets. Every node must drop at least `DROPPED` of each kind. */
 const FORGED = scale(800, 3_000);
 const DROPPED = scale(20, 100);
 

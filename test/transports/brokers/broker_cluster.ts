@@ -38,7 +38,7 @@ interface Flow {
   readonly arrived: number[];
   /** The numbers of the messages that were reported as delivered. */
   readonly delivered: number[];
-  /** How many messages had another outcome than `delivered`. */
+  /** How many messages had an outcome other than `delivered`. */
   other: number;
   /** The number of the next message. */
   next: number;

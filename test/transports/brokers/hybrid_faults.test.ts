@@ -1,6 +1,6 @@
 /**
- * Clusters over Redis and RabbitMQ while one of them fails, in real time. The nodes reach RabbitMQ through a
- * relay. `npm test` only interrupts the relay, because other tests use the same RabbitMQ.
+ * Tests hybrid clusters while Redis or RabbitMQ fails, in real time. The nodes reach RabbitMQ through a
+ * relay. `npm test` interrupts the relay instead of RabbitMQ itself, which other tests share.
  */
 import { afterAll, beforeAll, describe } from "bun:test";
 import { type AmqpRelay, startAmqpRelay } from "../../support/amqp_relay.ts";

@@ -1,4 +1,4 @@
-/** Clusters over RabbitMQ while it fails or is attacked, in real time. */
+/** Tests how clusters handle failures of RabbitMQ and attacks through it, in real time. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { openAmqp } from "../../../transports/brokers/amqp.ts";
 import type { OpenPipe } from "../../../transports/brokers/amqp_pipe.ts";

@@ -1,4 +1,4 @@
-/** Clusters over Redis while it fails, in real time. */
+/** Tests how clusters recover from failures of Redis, in real time. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { loadRedis } from "../../../src/lib/redis.ts";
 import { BrokerCluster } from "./broker_cluster.ts";

@@ -100,7 +100,7 @@ describe.skipIf(withoutBrokers)("a cluster over Redis by HTTP", () => {
     await redis?.[Symbol.asyncDispose]();
   });
 
-  /** Returns a fault: the endpoint answers as in `mode` until `requests` requests have arrived. */
+  /** Returns a fault that puts the proxy into `mode` until the given number of requests has arrived. */
   const answers = (mode: Mode, requests: number) => async () => {
     front.mode = mode;
     await until(`${requests} requests`, () => front.requests >= requests, 20_000);

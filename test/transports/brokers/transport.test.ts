@@ -359,7 +359,7 @@ describe("BrokerTransport", () => {
     await transport.stop();
   });
 
-  test("a broker transport still knows the new channel of a node when it forgets the former one", () => {
+  test("a broker transport keeps a node's new channel when it evicts that node's old channel", () => {
     const peers = new BrokerPeers();
     for (const channel of ["former", "new"]) peers.introduce("a", channel);
     for (let guest = 1; guest < 4_096; guest++) peers.introduce(`guest ${guest}`, `channel ${guest}`);
