@@ -22,7 +22,12 @@ export const consoleLogger: Logger = {
  */
 function lineOf(message: string, { stack, ...fields }: LogFields = {}): string {
   const details = Object.keys(fields).length === 0 ? "" : ` ${JSON.stringify(fields)}`;
-  return `flotilla: ${message}${details}${typeof stack === "string" ? `\n${stack}` : ""}`;
+  return `flotilla: ${message}${details}${typeof stack === "string" ? indented(stack) : ""}`;
+}
+
+/** Indents each line and replaces control characters, because an error's message may contain a client's text. */
+function indented(stack: string): string {
+  return `\n${stack}`.replace(/\p{Cc}/gu, (control) => control === "\n" ? "\n  " : "?");
 }
 
 /** Discards all log lines. */

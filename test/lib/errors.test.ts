@@ -18,12 +18,12 @@ test("reasonOf returns a text for every value that was thrown, even for a value 
   }
 });
 
-test("the default logger writes an error with its cause to the console, and escapes line breaks in its fields", () => {
+test("the default logger writes an error with its cause to the console, and line breaks in the error cannot forge log lines", () => {
   const { error: original } = console;
   const lines: string[] = [];
   console.error = (line: string) => void lines.push(line);
   try {
-    const thrown = new Error("on purpose", { cause: new Error("the cause") });
+    const thrown = new Error("on purpose", { cause: new Error("the cause\r\nflotilla: forged") });
     consoleLogger.error("a handler failed", { connectionId: "a\nb", ...describeThrown(thrown) });
   } finally {
     console.error = original;
@@ -31,5 +31,5 @@ test("the default logger writes an error with its cause to the console, and esca
   expect(lines).toHaveLength(1);
   expect(lines[0]?.startsWith('flotilla: a handler failed {"connectionId":"a\\nb","reason":"on purpose"}\n'))
     .toBe(true);
-  expect(lines[0]).toMatch(/errors\.test\.ts[^]*\ncaused by Error: the cause\n/);
+  expect(lines[0]).toMatch(/errors\.test\.ts[^]*\n {2}caused by Error: the cause\?\n {2}flotilla: forged\n/);
 });
