@@ -9,10 +9,11 @@ describe("systemClock", () => {
       Object.assign(globalThis, { setImmediate: immediate });
       try {
         systemClock.timer(0, () => void fired.push(`${name}, cancelled`)).cancel();
-        const later = new Promise<void>((resolve) => void systemClock.timer(0, resolve));
+        const later = new Promise<void>((resolve) => void systemClock.timer(0, resolve))
+          .then(() => fired.push(`${name}, later`));
+        for (let microtask = 0; microtask < 10; microtask++) await Promise.resolve();
         fired.push(`${name}, now`);
         await later;
-        fired.push(`${name}, later`);
       } finally {
         Object.assign(globalThis, { setImmediate });
       }

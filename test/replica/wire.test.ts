@@ -33,10 +33,12 @@ const frame: fc.Arbitrary<ReplicaFrame> = fc.oneof(
 describe("frames of a replicated table", () => {
   testFrames(frame, { encodeFrame, decodeFrame });
 
-  test("the number of changes in a decoded frame is bounded by the frame's length", () => {
-    const bytes = new Uint8Array(1_000).fill(1);
-    const frame = decoded({ decodeFrame }, bytes);
-    if (frame?.kind === "changes") expect(frame.changes.length).toBeLessThan(bytes.length / 3);
+  test("a frame has at most one change for every three of its bytes", () => {
+    const shortestChange = [0, 1, 97];
+    const frame = decodeFrame(
+      Uint8Array.from([1, 1, ...new Array<number[]>(300).fill(shortestChange).flat()]),
+    );
+    expect(frame.kind === "changes" && frame.changes.length).toBe(300);
   });
 
   test.each([
