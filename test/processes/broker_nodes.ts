@@ -76,6 +76,7 @@ export class BrokerNode implements AsyncDisposable {
 
   async client(connectionId: string): Promise<RawClient> {
     const client = await RawClient.connect(this.#port, `/ws?id=${connectionId}`);
+    client.answersPings = true;
     await until("the client to connect", () => client.status === 101);
     return client;
   }

@@ -10,13 +10,14 @@ export const OPCODE = { text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as con
 
 /**
  * A WebSocket client on a TCP socket. It can misbehave: it can stop reading, or disconnect without a close
- * frame. It never answers pings or close frames by itself.
+ * frame. It never answers close frames by itself, and pings only if `answersPings` is set.
  */
 export class RawClient {
   /** All frames of the server except pings, because these can arrive at any time. */
   readonly frames: Frame[] = [];
   /** How many pings the server has sent. */
   pings = 0;
+  answersPings = false;
   /** The status line and headers of the response. */
   head = "";
   /** The body of a response that refuses the upgrade. */
@@ -160,8 +161,11 @@ export class RawClient {
     if (bytes.byteLength < this.#frameBytes) return false;
     this.#frameBytes = 0;
     const opcode = (bytes[0] ?? 0) & 0x0f;
-    if (opcode === OPCODE.ping) this.pings++;
-    else this.frames.push({ opcode, payload: bytes.slice(start, start + length) });
+    const payload = bytes.slice(start, start + length);
+    if (opcode === OPCODE.ping) {
+      this.pings++;
+      if (this.answersPings) this.send(OPCODE.pong, payload);
+    } else this.frames.push({ opcode, payload });
     this.#bytes = bytes.slice(start + length);
     return true;
   }
