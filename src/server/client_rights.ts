@@ -1,5 +1,6 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
+import { given } from "../lib/given.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
@@ -101,7 +102,13 @@ export class ClientRights {
       throw refuse("unauthorized", "the server has no option authorize, which decides who may use channels");
     }
     const authorize = this.#authorize;
-    const identity = { ...this.#identity, connectionId: this.#connectionId };
+    // Reads these properties by name, because spreading an object skips the getters of its class.
+    const { userId, channels, tags, expiresAt } = this.#identity;
+    const identity = {
+      ...this.#identity,
+      ...given({ userId, channels, tags, expiresAt }),
+      connectionId: this.#connectionId,
+    };
     let answer: unknown;
     try {
       answer = await withDeadline(

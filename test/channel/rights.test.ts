@@ -61,6 +61,17 @@ async function world(
 }
 
 describe("a client", () => {
+  test("authorize gets the userId of an identity whose class has a getter for it", async () => {
+    class Login {
+      readonly #name = "eve";
+      get userId(): string {
+        return this.#name;
+      }
+    }
+    await using it = await world(({ identity }) => identity.userId !== "eve", new Login());
+    expect(await it.sim.settle(codeOf(it.channels.subscribe("news")))).toBe("unauthorized");
+  });
+
   test("a client that unsubscribes while authorize decides is not subscribed afterwards", async () => {
     const answer = Promise.withResolvers<boolean>();
     await using it = await world(() => answer.promise);
