@@ -7,6 +7,8 @@ interface Person {
   /** The latest of the person's connections, also after it has gone. */
   member: Member;
   connections: number;
+  /** Until when one of the person's lost connections may come back, in `Clock.now()` milliseconds. */
+  awaitedUntil: number;
   /** A timer that runs while the person has no connection. When it ends, the person has left. */
   absence: Timer | undefined;
 }
@@ -67,12 +69,16 @@ export class Attendance {
     const person = place && this.#people.get(place.person);
     if (place === undefined || person === undefined) return;
     this.#places.delete(connectionId);
+    const now = this.#clock.now();
+    // The connections of a dead node are reported late, so another connection may have been lost more recently.
+    const lostAt = now - this.#silentMsOf(place.member.nodeId);
+    if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
     if (--person.connections > 0) return;
     const leave = (): void => {
       this.#people.delete(place.person);
       this.#emit("leave", person.member);
     };
-    const delayMs = this.#leaveDelayMs - this.#silentMsOf(place.member.nodeId);
+    const delayMs = Math.round(person.awaitedUntil - now);
     if (isFinal || delayMs <= 0) leave();
     else person.absence = this.#clock.timer(delayMs, leave);
   }
@@ -104,7 +110,7 @@ export class Attendance {
     const person = this.#people.get(key);
     this.#places.set(connectionId, { person: key, member });
     if (person === undefined) {
-      this.#people.set(key, { member, connections: 1, absence: undefined });
+      this.#people.set(key, { member, connections: 1, awaitedUntil: -Infinity, absence: undefined });
       return true;
     }
     if (earlier !== key) person.connections++;

@@ -426,6 +426,24 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
+  test("a user has 5 s to reconnect, even if the node of an older connection goes down in the meantime", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b, c } = it;
+    const left: unknown[] = [];
+    const room = c.cluster.channel("room:1");
+    room.on("leave", ({ userId }) => left.push(userId));
+    a.connect("1", Infinity, { userId: "ann" });
+    const two = b.connect("2", Infinity, { userId: "ann" });
+    await sim.settle(Promise.all([room.add("1"), room.add("2")]));
+    sim.hub.partition([["a"], ["b", "c"]]);
+    await sim.clock.advance(4_000);
+    b.cluster.unregisterConnection("2", two);
+    await sim.clock.advance(4_900);
+    expect(left).toEqual([]);
+    await sim.clock.advance(200);
+    expect(left).toEqual(["ann"]);
+  });
+
   test("a node that listens to `leave` lists a disconnected member until the node emits `leave` for the member", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
