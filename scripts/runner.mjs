@@ -89,9 +89,14 @@ export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
  * adapter, which has no runtime-specific code. `npm run verify -- runtimes` runs each of these files on all
  * runtimes.
  */
-const RUNS_ON_ONE =
-  /^test\/((raft|directory|replica|router|cluster|link|house)\/|channel\/(channels|model)\.|socket_io\/adapter\.)|_faults\.test\.ts$/;
-export const runsOnOne = (file) => RUNS_ON_ONE.test(file) && !isMixed(file);
+const RUNS_ON_ONE = [
+  /^test\/(raft|directory|replica|router|cluster|link|house)\//,
+  /^test\/channel\/(channels|model|rights)\./,
+  /^test\/stream\/(bad_clients|limits|many|model)\./,
+  /^test\/socket_io\/adapter\./,
+  /_faults\.test\.ts$/,
+];
+export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
 
 /**
  * Returns those runtimes of `names` on which `file` runs. If the file runs on only one runtime, its path
