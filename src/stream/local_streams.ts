@@ -2,6 +2,7 @@ import { decodeFromClient } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
+import type { Clock } from "../lib/clock.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { StreamsOptions } from "./contract.ts";
@@ -11,6 +12,7 @@ import type { StallWatch } from "./stall_watch.ts";
 /** What all streams to this node's own connections share, whichever node sends them. */
 export class LocalStreams {
   readonly options: StreamsOptions;
+  readonly clock: Clock;
   readonly stallWatch: StallWatch;
   /** The memory that all these streams share. */
   readonly memory: ClientMemory;
@@ -20,11 +22,13 @@ export class LocalStreams {
 
   constructor(
     directory: Pick<Directory, "outbox">,
+    clock: Clock,
     stallWatch: StallWatch,
     options: StreamsOptions,
     memory: ClientMemory,
   ) {
     this.#directory = directory;
+    this.clock = clock;
     this.stallWatch = stallWatch;
     this.options = options;
     this.memory = memory;

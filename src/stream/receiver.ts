@@ -1,5 +1,6 @@
 import { encodeData, stampData, type StreamHead } from "../client_protocol.ts";
 import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
+import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Outcome } from "../lib/outcome.ts";
 import { Checksum } from "../lib/checksum.ts";
@@ -61,6 +62,7 @@ export class Receiver implements TargetHost {
   #chunks = 0;
   #creditedBytes = 0;
   #creditedChunks = 0;
+  #creditTimer: Timer | undefined;
   /** How many bytes the slowest target had taken at the last search for it. No target has taken less. */
   #leastBytes = 0;
   /**
@@ -170,7 +172,12 @@ export class Receiver implements TargetHost {
 
   progressed(): void {
     const slowest = this.#slowest();
-    if (slowest !== undefined && this.#isCreditDue(slowest)) this.#credit();
+    if (slowest === undefined || !this.#isCreditDue(slowest)) return;
+    // Sends one credit for all chunks of this turn. A credit for each chunk would double the system calls.
+    this.#creditTimer ??= this.#local.clock.timer(0, () => {
+      this.#creditTimer = undefined;
+      this.#credit();
+    });
   }
 
   ended(target: Target, outcome: Outcome, reason: string): void {
@@ -378,6 +385,7 @@ export class Receiver implements TargetHost {
   }
 
   #close(): void {
+    this.#creditTimer?.cancel();
     this.#reserve(-this.#reservedBytes);
     this.#assembly = undefined;
     this.#upstream.closed(this.#number);

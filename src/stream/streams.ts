@@ -79,7 +79,7 @@ export class ClusterStreams implements LinkService {
     this.#logger = logger;
     this.#directory = directory;
     this.#stallWatch = new StallWatch(clock);
-    this.#local = new LocalStreams(directory, this.#stallWatch, options, memory);
+    this.#local = new LocalStreams(directory, clock, this.#stallWatch, options, memory);
     this.#localPeer = new LocalPeer(links.nodeId, this.#local);
     this.#callingNode = {
       clock,

@@ -95,6 +95,7 @@ class Fixture {
   constructor() {
     this.local = new LocalStreams(
       { outbox: (handle) => this.outboxes[handle] },
+      this.clock,
       new StallWatch(this.clock),
       { ...STREAM_DEFAULTS, messageBytesMax: MIB, deliveryTimeoutMs: 1_000 },
       this.memory,
