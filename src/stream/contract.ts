@@ -48,7 +48,10 @@ export interface StreamProgress {
 export interface StreamResult {
   /** `acknowledged` means that the SDK has verified the length and the checksum of the whole stream. */
   readonly outcome: Outcome;
-  /** How many bytes have arrived. */
+  /**
+   * How many bytes have arrived. If the caller has given up or the client's node was lost, this is only the
+   * last progress that the client's node has reported.
+   */
   readonly bytes: number;
   readonly chunks: number;
   /** The time from the call to the outcome, in milliseconds. */

@@ -97,8 +97,6 @@ export class Leg {
 
   data(payload: Bytes): void {
     if (this.over) return;
-    // The chunk is counted before it is sent, because this node's own connections may give credit for it at
-    // once.
     this.#sentBytes += payload.byteLength;
     this.#sentChunks++;
     this.#send(() => this.#node.data(this, payload));

@@ -165,6 +165,8 @@ export class Receiver implements TargetHost {
 
   /** Ends the stream early, because the caller has given up or its session has ended. */
   abort(abortion: Abortion): void {
+    // A caller on this node reports the latest credit as the number of bytes that have arrived.
+    if (this.#creditTimer !== undefined) this.#credit();
     for (const target of this.#targets) if (!target.ended) target.abort(abortion);
   }
 

@@ -39,7 +39,7 @@ export class StreamPeer implements OwnerNode, Upstream {
   /** The peer's streams to this node's connections, by the peer's numbers. */
   readonly #receivers = new Map<number, Receiver>();
   #nextExpected = 0;
-  /** The latest credit of each stream. The credits are sent at the end of this turn of the event loop. */
+  /** The latest credit of each stream. The credits are sent together in a microtask. */
   #credits = new Map<number, Credit>();
   #settlements: Settlement[] = [];
   #isTellScheduled = false;

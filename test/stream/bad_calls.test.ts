@@ -131,6 +131,23 @@ describe("a call that sends a stream", () => {
     },
   );
 
+  test("the result of an aborted stream counts the chunks that a client of the same node has just taken", async () => {
+    const world = await StreamWorld.of(1);
+    const sink = world.a.connect("plain");
+    await world.ready();
+    const controller = new AbortController();
+    const stream = world.a.cluster.openStream("plain", { delivery: "chunks", signal: controller.signal });
+    const writer = stream.getWriter();
+    const writeAndAbort = async (): Promise<void> => {
+      while (sink.received.length < 10) await writer.write(new Uint8Array(65_536));
+      controller.abort();
+    };
+    await world.run(writeAndAbort());
+    const chunks = sink.received.length;
+    expect(await world.run(stream.result)).toMatchObject({ chunks, bytes: chunks * 65_536 });
+    await world.expectNothingLeft();
+  });
+
   test("a call that sends a stream ends at once when its signal is aborted, even while the call looks for the client, waits for the client to read, or waits for the client's confirmation", async () => {
     const world = await StreamWorld.of(2);
     world.b.connect("stopped", 0);
