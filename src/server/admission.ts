@@ -132,11 +132,10 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   const names = Object.keys(identity);
-  // An object without own keys is an identity if it is `{}` or inherits a property of `Identity`, such as a
-  // getter. This excludes `[]` and a `Response`.
-  const isIdentity = names.length > 0
-    ? names.some((name) => IDENTITY_NAMES.includes(name))
-    : isPlainObject(identity) || IDENTITY_NAMES.some((name) => name in identity);
+  // An identity is `{}` or has a property of `Identity`, which may be a getter of its class. This excludes `[]`
+  // and a `Response`.
+  const isIdentity = IDENTITY_NAMES.some((name) => name in identity) ||
+    (names.length === 0 && isPlainObject(identity));
   if (!isIdentity) {
     serving.logger.error("refused a client: its identity has none of the expected properties", {
       identity: shown(identity),

@@ -154,6 +154,17 @@ describe("authenticate", () => {
     expect(cluster.rejected["handler-failed"]).toBe(2);
   });
 
+  test("the option `authenticate` may return an object whose class has getters and other fields", async () => {
+    class Login {
+      readonly claims = { sub: "alice" };
+      get connectionId(): string {
+        return this.claims.sub;
+      }
+    }
+    await connect(await served({ authenticate: () => new Login() }), "/ws");
+    await until("alice is registered", () => cluster.connections.has("alice"));
+  });
+
   const notIdentities: readonly (readonly [string, unknown])[] = [
     ["undefined", undefined],
     ["false", false],
