@@ -4,8 +4,8 @@
  *     node examples/chat.ts            (or deno run -A, or bun)    then open http://127.0.0.1:8080
  *     node examples/chat.ts 8081       a second server, at http://127.0.0.1:8081
  *
- * The people of all servers meet in the same rooms. When a server stops, its people continue on another one.
- * To be a second person, open the page in a private window. The page is `chat.html`.
+ * All servers share the same rooms. When a server stops, its users reconnect to another one. To chat as a
+ * second user, open the page in a private window. The page is `chat.html`.
  */
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
@@ -86,7 +86,7 @@ attach(cluster, server, {
   // Users may do everything in rooms: read, write, and see who is there. They need no other channels.
   authorize: ({ name }) => name.startsWith("room:"),
 
-  // A page asks the server to send a private message. All pages of both users get it.
+  // Handles a request to send a private message. Every open tab of the sender and the recipient receives it.
   async onRequest(_connectionId, data, _cluster, { userId: from = "" }) {
     const { to, text } = JSON.parse(String(data));
     const message = JSON.stringify({ from, to, text });

@@ -23,7 +23,7 @@ import { Writes } from "./start_writes.ts";
  * default of `peerTimeoutMs`.
  */
 const NOTICE_MS = 8_000;
-/** How long nodes may take to meet, or to elect a leader. */
+/** The timeout for nodes to discover each other or elect a leader. */
 const MEET_MS = 10_000;
 const MESSAGE_MS = 5_000;
 const VISITORS = 300;
@@ -189,7 +189,10 @@ async function everyPair(nodes: readonly DemoNode[]): Promise<void> {
   }
 }
 
-/** Checks that the room has exactly the clients of `nodes`, and that they get what each node publishes there. */
+/**
+ * Checks that the room's members are exactly the clients of `nodes`, and that each member receives a
+ * publication from every node.
+ */
 async function meet(nodes: readonly DemoNode[]): Promise<void> {
   const clients = nodes.map(({ clientId }) => clientId).sort();
   for (const from of nodes) {

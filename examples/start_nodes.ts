@@ -12,12 +12,12 @@ import type { ClusterView, Member, Outcome, Published } from "../mod.ts";
 export type Runtime = "deno" | "bun" | "node";
 export const RUNTIMES: readonly Runtime[] = ["deno", "bun", "node"];
 
-/** The channel in which the clients of all nodes meet. */
+/** The channel to which the clients of all nodes are subscribed. */
 export const ROOM = "room";
 
 const START_MS = 15_000;
 const REQUEST_MS = 6_000;
-/** A stream fails when it makes no progress for this time. */
+/** A stream fails if it stalls for this long. */
 const STREAM_MS = 10_000;
 
 /** The response of the HTTP API to the upload of a stream. */

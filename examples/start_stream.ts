@@ -12,7 +12,7 @@ export interface Crossing {
   readonly sentBytes: number;
   readonly receivedBytes: number;
   readonly ms: number;
-  /** The largest growth of memory in bytes: first of the sending node, then of the client's node. */
+  /** Peak memory growth in bytes: `[sending node, client's node]`. */
   readonly grownBytes: readonly [number, number];
 }
 

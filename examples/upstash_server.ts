@@ -15,10 +15,7 @@ import { createClient, RESP_TYPES } from "redis";
 import { listen, type Listener } from "../mod.ts";
 
 const COMMENT_MS = 15_000;
-/**
- * The pause before the first attempt to reconnect to Redis, in milliseconds. Before each further attempt,
- * the pause is 50 ms longer.
- */
+/** The delay before reconnecting to Redis grows by this many milliseconds per attempt (linear backoff). */
 const RECONNECT_STEP_MS = 50;
 const RECONNECT_MS_MAX = 2_000;
 

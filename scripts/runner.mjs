@@ -15,8 +15,7 @@ import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
 
 /**
- * There are two kinds of test files: those that start processes, and all others. This many files of each kind
- * run at the same time.
+ * The concurrency limit, applied separately to test files that start processes and to all other test files.
  */
 const JOBS = Math.min(2, availableParallelism());
 /** Maximum number of files that one process runs. */
@@ -28,10 +27,7 @@ const FILES_PER_PROCESS_MAX = 8;
 export const TEST_TIMEOUT_MS = 20_000;
 /** How long a test file may take. After that, its processes are killed and the file is reported as failed. */
 const FILE_TIMEOUT_MS = { reduced: 180_000, full: 1_200_000 };
-/**
- * How long a test file that starts processes itself may take. One of these files takes an hour with its full
- * number of rounds.
- */
+/** The timeout for a test file that starts its own processes. The slowest takes an hour in a full run. */
 const MIXED_TIMEOUT_MS = { reduced: 180_000, full: 4_200_000 };
 /**
  * Node caches compiled code here. Without this cache, Node would compile the same code again for each test
@@ -99,7 +95,7 @@ const RUNS_ON_ONE = [
 export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
 
 /**
- * Returns those runtimes of `names` on which `file` runs. If the file runs on only one runtime, its path
+ * Selects from `names` the runtimes on which to run `file`. If the file runs on only one runtime, its path
  * determines which one.
  */
 function runtimesFor(file, names, { everywhere }) {

@@ -92,27 +92,27 @@ export const KIND = {
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
 export const TOPIC = {
-  /** A message of the application. An empty reply acknowledges it. */
+  /** An application message. An empty reply acknowledges it. */
   message: 0,
   /** A request that the application answers. */
   application: 1,
-  /** Subscribes to a channel. The data are JSON: `{ channel, presence }`. */
+  /** Subscribes to a channel. The payload is JSON: `{ channel, presence }`. */
   subscribe: 2,
-  /** Ends the subscription to a channel. The data are the name of the channel. */
+  /** Ends the subscription to a channel. The payload is the channel name. */
   unsubscribe: 3,
   /** Publishes a message in a channel: see `encodePublish`. */
   publish: 4,
-  /** Asks for the members of a channel, as JSON. The data are the name of the channel. */
+  /** Asks for the members of a channel, as JSON. The payload is the channel name. */
   members: 5,
 } as const;
 
 /** The number of bytes before the payload of a `data` message. */
 export const DATA_HEADER_BYTES = 5;
-/** The longest reason in a `cancel` message, in bytes. */
+/** The maximum size of the reason in a `cancel` message, in bytes. */
 export const CANCEL_REASON_BYTES_MAX = 1_024;
 /**
- * The longest `renewal` message, in bytes. The server puts the parameters of this message into a URL, and it
- * does not accept longer URLs.
+ * The maximum size of a `renewal` message, in bytes. The server puts the parameters of this message into a
+ * URL, and it does not accept longer URLs.
  */
 const RENEWAL_BYTES_MAX = 16_384;
 /** A message with more bytes than this is announced by a `long` message. */
@@ -149,11 +149,11 @@ export interface Request {
   readonly data: string | Uint8Array;
 }
 
-/** What a listener gets besides a message of a channel: who has published it, and when. */
+/** Metadata that listeners receive with a channel message: who published it, and when. */
 export interface MessageInfo {
-  /** The connection that has published the message. Null if a server has published it. */
+  /** The id of the publishing connection. Null if a server published the message. */
   readonly connectionId: string | null;
-  /** The user of that connection. Null if there is none. */
+  /** The userId of the publishing connection. Null if there is none. */
   readonly userId: string | null;
   /** In milliseconds since the Unix epoch. */
   readonly time: number;
@@ -176,14 +176,11 @@ export interface PublicationHead extends PublicationId {
 
 /** The result of sending one message to many connections. */
 export interface Published {
-  /**
-   * How many connections get the message. Their nodes have passed it to the sockets or put it into the queues
-   * of the connections.
-   */
+  /** The number of connections for which the message was written to the socket or queued. */
   readonly connections: number;
   /**
-   * How many nodes did not confirm that all their receivers get the message. Such a node has not answered in
-   * time, or has dropped the message at a limit. Some or all of its connections may still get the message.
+   * The number of nodes that did not confirm delivery to all their recipients, because they timed out or
+   * dropped the message on reaching a limit. Some or all of those recipients may still get the message.
    */
   readonly unknown: number;
 }
@@ -193,15 +190,18 @@ export interface Member {
   readonly connectionId: string;
   /** The user of the connection, as `authenticate` returned it. Null if there is none. */
   readonly userId: string | null;
-  /** The `info` with which the server has subscribed the connection. Null if there is none. */
+  /** The `info` that the server supplied when it subscribed the connection. Null if there is none. */
   readonly info: unknown;
-  /** The node that has the connection. */
+  /** The id of the node that owns the connection. */
   readonly nodeId: string;
-  /** When the connection has joined, in milliseconds since the Unix epoch. */
+  /** When the connection joined the channel, in milliseconds since the Unix epoch. */
   readonly joinedAt: number;
 }
 
-/** Identifies who joins and leaves: the member's user, or its connection if it has no user. */
+/**
+ * Returns the key by which `join` and `leave` events are grouped: the member's user, or its connection if it
+ * has no user.
+ */
 export function personOf({ connectionId, userId }: Member): string {
   return userId === null ? `connection ${connectionId}` : `user ${userId}`;
 }
@@ -225,7 +225,10 @@ export type ToClient =
     readonly kind: "hello";
     readonly connectionId: string;
     readonly nodeId: string;
-    /** The longest message, request or reply that the node accepts, in bytes. NaN if it does not say. */
+    /**
+     * The maximum size of a message, request or reply that the node accepts, in bytes. NaN if the node omits
+     * it.
+     */
     readonly messageBytesMax: number;
   }
   | { readonly kind: "open"; readonly stream: number; readonly head: StreamHead }
@@ -254,7 +257,7 @@ export type FromClient =
   | { readonly kind: "finished"; readonly stream: number };
 
 /**
- * Returns the length of the longest WebSocket message from an SDK client, in bytes. `messageBytesMax` is the
+ * Returns the maximum size of a WebSocket message from an SDK client, in bytes. `messageBytesMax` is the
  * limit for the application's messages, to which the client adds a header. A `renewal` may be even longer.
  */
 export function sdkMessageBytesMax(messageBytesMax: number): number {
@@ -286,8 +289,8 @@ export function encodeReply(number: number, data: string | Uint8Array | Flotilla
 }
 
 /**
- * Returns what a slow client gets instead of a long `reply`: a short error. If `reply` is not longer than
- * that error, returns `reply` itself.
+ * Returns a short error frame to send to a slow client in place of a long `reply`. If `reply` is not longer
+ * than that error, returns `reply` itself.
  */
 export function withoutData(reply: Bytes): Bytes {
   const why = "the request was handled, but the reply is too long while so much data waits for this client";
@@ -442,8 +445,8 @@ export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publ
 }
 
 /**
- * Encodes the data of a request to publish: format u8 | length of the name u8 | name of the channel | message.
- * Throws `invalid-option` if the name is longer than `CHANNEL_BYTES_MAX` bytes.
+ * Encodes the payload of a publish request: format u8 | name length u8 | channel name | message. Throws
+ * `invalid-option` if the name is longer than `CHANNEL_BYTES_MAX` bytes.
  */
 export function encodePublish(channel: string, data: string | Uint8Array): Bytes {
   const [name, payload] = [utf8(channel), typeof data === "string" ? utf8(data) : data];
@@ -459,7 +462,7 @@ export function encodePublish(channel: string, data: string | Uint8Array): Bytes
   return bytes;
 }
 
-/** Decodes what `encodePublish` has encoded. @throws FlotillaError `malformed` */
+/** Decodes the payload of a publish request. @throws FlotillaError `malformed` */
 export function decodePublish(bytes: Bytes): { readonly channel: string; readonly data: string | Bytes } {
   const at = 2 + viewOf(atLeast(bytes, 2)).getUint8(1);
   return { channel: textIn(atLeast(bytes, at).subarray(0, at), 2), data: dataIn(bytes, at, 0) };
@@ -537,7 +540,7 @@ export function encodeCredit(stream: number, bytes: number, chunks: number): Byt
   return frame;
 }
 
-/** Cuts `reason` to `CANCEL_REASON_BYTES_MAX` bytes. */
+/** Truncates `reason` to `CANCEL_REASON_BYTES_MAX` bytes. */
 export function encodeCancel(stream: number, reason: string): Bytes {
   return withText(numbered(KIND.cancel, stream), cutText(reason, CANCEL_REASON_BYTES_MAX));
 }

@@ -100,8 +100,7 @@ export function witnessNode(links: ClusterLinks, options: ResolvedOptions): Witn
 }
 
 /**
- * Returns the nodes with which this node expects to form a new cluster, as far as it knows them. A witness is
- * not one of them.
+ * Returns the known nodes, or the number of nodes, expected to bootstrap a new cluster. Excludes the witness.
  */
 export function expectedNodes(transport: ClusterTransport, options: ResolvedOptions): Expectation {
   const { nodeId: self, nodes, bootstrapExpect: count, witness } = options;
@@ -124,7 +123,9 @@ function isLister(transport: ClusterTransport): transport is ClusterTransport & 
   return "listed" in transport && typeof transport.listed === "function";
 }
 
-/** Adds what `serve` and `flotillaRoutes` need. Call this for a cluster that was wired by hand. */
+/**
+ * Makes `cluster` usable with `serve` and `flotillaRoutes`. Call this for a cluster that was wired by hand.
+ */
 export function servable(
   cluster: ClusterManager,
   transport: ClusterTransport,

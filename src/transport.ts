@@ -9,7 +9,7 @@ import type { Logger } from "./lib/logger.ts";
 import type { Random } from "./lib/random.ts";
 import type { Socket, SocketEvents } from "./lib/socket.ts";
 
-/** What a transport may promise beyond the contract. */
+/** An optional guarantee that a transport offers beyond the basic contract. */
 export type TransportFeature =
   /** No packet is lost, duplicated or reordered while a path is open. */
   | "lossless"
@@ -18,7 +18,7 @@ export type TransportFeature =
    * path: see `Path`.
    */
   | "paths"
-  /** All paths are private, for example through TLS. By default, their packets are not sealed. */
+  /** All paths are private, for example through TLS. By default, the links then do not encrypt packets. */
   | "private";
 
 /**
@@ -52,27 +52,27 @@ export interface Path {
  */
 export interface TransportSink {
   /**
-   * A packet has arrived. `from` is the sender's nodeId as far as the transport knows. The sink may keep and
-   * change the bytes.
+   * Called for each incoming packet. `from` is the sender's nodeId as far as the transport knows. The sink
+   * may keep and change the bytes.
    */
   packet(from: string, packet: Uint8Array<ArrayBuffer>, path?: Path): void;
   /**
-   * A path to `nodeId` has opened. Without `path`: the node may be reachable now. May be called again for the
-   * same node.
+   * Called when a path to `nodeId` opens. A call without `path` is a hint that the node may be reachable. May
+   * be called repeatedly for the same node.
    */
   peerSeen(nodeId: string, path?: Path): void;
   /**
-   * A path to `nodeId` has closed; called once for each path, also for those that the links closed. Without
-   * `path`: the node may be unreachable, as far as the transport can tell.
+   * Called once for each path to `nodeId` that closes, even if the links closed it. A call without `path` is
+   * a hint that the node may be unreachable.
    */
   peerGone(nodeId: string, path?: Path): void;
 }
 
-/** The transports that options can name. */
+/** The transports that can be selected by name in the options. */
 export const TRANSPORT_NAMES = ["ws", "redis", "rabbitmq", "hybrid"] as const;
 export type TransportName = typeof TRANSPORT_NAMES[number];
 
-/** The node that a transport or its links belong to. */
+/** The identity and dependencies that a node gives to its transport and links. */
 export interface TransportContext {
   readonly nodeId: string;
   readonly clock: Clock;
@@ -101,7 +101,7 @@ export interface ClusterTransport extends AsyncDisposable {
   /** Resolves when all sockets, timers and listeners are closed. May be called repeatedly. */
   stop(): Promise<void>;
   /**
-   * Sends a packet by `path`. Without `path`, uses the confirmed path to `nodeId`, or else the newest one.
+   * Sends a packet over `path`. Without `path`, uses the confirmed path to `nodeId`, or else the newest one.
    * Drops the packet if that path has closed or there is no path to the node. Does not wait for delivery. Do
    * not change the bytes afterwards.
    *
@@ -112,29 +112,32 @@ export interface ClusterTransport extends AsyncDisposable {
   broadcast(packet: Uint8Array<ArrayBuffer>): void;
   /** Returns how many bytes for `nodeId` are still queued in this process. */
   queuedBytes(nodeId: string): number;
-  /** Returns counters: dropped packets and closed sockets by reason, and the current state. */
+  /**
+   * Returns metrics: counts of dropped packets and closed sockets by reason, and gauges for the current
+   * state.
+   */
   counters(): Readonly<Record<string, number>>;
   /**
-   * The links have proven that `path` leads to `nodeId`. The transport must prefer this path and close all
-   * others to that node.
+   * Called when the links have verified that `path` leads to `nodeId`. The transport must prefer this path
+   * and close all others to that node.
    */
   confirm(nodeId: string, path: Path): void;
 }
 
-/** An entry of the list of nodes that a transport was given. */
+/** An entry in a transport's configured node list. */
 export interface ListedNode {
   readonly entry: string;
   /** The node that was found at this address. Undefined if none has proven its identity yet. */
   readonly nodeId: string | undefined;
 }
 
-/** A transport that is given a list of addresses and finds out which nodes are there. */
+/** A transport that discovers which node is at each of its configured addresses. */
 export interface NodeLister {
   /** Returns the configured list of nodes, without this node's own address. */
   listed(): readonly ListedNode[];
 }
 
-/** The default length of the longest packet between nodes that connect by WebSockets, in bytes. */
+/** The default maximum packet size between nodes connected over WebSockets, in bytes. */
 export const PACKET_BYTES_MAX = 262_144;
 
 /** The other end of a WebSocket that the HTTP server has accepted. */
@@ -147,7 +150,7 @@ export interface RemoteEnd {
   readonly sameHost: boolean;
 }
 
-/** A transport that takes over the WebSockets that the HTTP server accepts for nodes. */
+/** A transport that takes over incoming peer WebSockets from the HTTP server. */
 export interface SocketAcceptor {
   /** The URL path that other nodes connect to, for example `/cluster`. */
   readonly channelName: string;
@@ -155,7 +158,8 @@ export interface SocketAcceptor {
   readonly packetBytesMax: number;
   /**
    * Whether the node that offers this WebSocket subprotocol knows the cluster's secret. Call this before the
-   * socket opens, and refuse strangers. True while the transport is not running.
+   * socket opens, and refuse the socket if the result is false. Always true while the transport is not
+   * running.
    */
   admits(subprotocol: string | undefined): boolean;
   /** Takes over a socket that has just opened. Closes it if the transport is not running. */

@@ -29,7 +29,9 @@ export interface TransportSettings {
   readonly rabbitMQConnectionString?: string | undefined;
   /** For `ws` only; see `WsTransportOptions.tls`. */
   readonly nodeTls?: TlsFiles | undefined;
-  /** Returns the address on which peers can dial this node, `ws://host:port`, once it is known. */
+  /**
+   * Returns the address (`ws://host:port`) at which peers can dial this node, or undefined if not yet known.
+   */
   readonly advertise?: () => string | undefined;
 }
 

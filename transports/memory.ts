@@ -37,7 +37,7 @@ export interface MemoryHubOptions {
    * `faults`, else `[]`.
    */
   readonly features?: readonly ("lossless" | "private")[];
-  /** The longest packet, in bytes. Default: 262,144. */
+  /** The maximum packet size, in bytes. Default: 262,144. */
   readonly packetBytesMax?: number;
   /**
    * Whether transports report nodes that start, stop or become unreachable, through `peerSeen` and
@@ -58,8 +58,8 @@ export interface TappedPacket {
 export type Tap = (packet: TappedPacket) => boolean | void;
 
 /**
- * How many bytes a lossless hub holds back between two blocked nodes. Beyond that it cuts the path, like a
- * TCP connection that times out.
+ * The maximum number of bytes that a lossless hub buffers on a blocked path. Above this limit the hub cuts
+ * the path, like a TCP connection that times out.
  */
 const HELD_BYTES_MAX = 67_108_864;
 
@@ -123,7 +123,7 @@ export class MemoryHub {
     this.#eachPair((a, b) => this.#blocked(this.#wire(a, b)) && this.cut(a, b));
   }
 
-  /** Breaks the path between two nodes and loses all packets on it. Both transports call `peerGone`. */
+  /** Breaks the path between two nodes and drops all packets in flight. Both transports call `peerGone`. */
   cut(a: string, b: string): void {
     this.#wire(a, b).cutNow();
     this.#wire(b, a).cutNow();
@@ -132,7 +132,7 @@ export class MemoryHub {
   }
 
   /**
-   * Ends all blocks, cuts and partitions, or only the blocks and cuts between `a` and `b`. Transports that
+   * Removes all blocks, cuts and partitions, or only the blocks and cuts between `a` and `b`. Transports that
    * can reach each other again call `peerSeen`.
    */
   heal(a?: string, b?: string): void {
@@ -237,8 +237,8 @@ export class MemoryHub {
   }
 
   /**
-   * Tells the transports of node `at` that node `about` was seen or is gone: now, or at `dueMs` if that is
-   * later.
+   * Schedules a `peerSeen` or `peerGone` event for node `about` on the transports of node `at`, no earlier
+   * than `dueMs`.
    */
   #hint(kind: "peerSeen" | "peerGone", at: string, about: string, dueMs = 0): void {
     if (!this.#hints || at === about) return;

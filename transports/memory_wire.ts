@@ -12,18 +12,17 @@ export interface FaultPlan {
   readonly lossProbability: number;
   /** The probability that a packet arrives twice, from 0 to 1. Each copy has its own delay. */
   readonly duplicationProbability: number;
-  /**
-   * The probability that a packet is delayed by up to `reorderMs` milliseconds more than others, from 0 to 1.
-   */
+  /** The probability (0 to 1) that a packet gets an extra delay of up to `reorderMs` milliseconds. */
   readonly reorderProbability: number;
   readonly reorderMs: number;
-  /** The delay of every packet, and the largest random delay that is added to it, in milliseconds. */
+  /** The base latency of every packet and the maximum jitter added to it, in milliseconds. */
   readonly latencyMs: number;
   readonly jitterMs: number;
-  /** The bandwidth. Packets that exceed it wait at the sender. Infinity: no limit. */
+  /** The bandwidth. Excess packets queue at the sender. Infinity: no limit. */
   readonly bytesPerSecond: number;
   /**
-   * How many bytes may wait at the sender. A hub that is not lossless drops further packets, like a router.
+   * The size limit of the sender's queue, in bytes. A lossy hub drops packets beyond the limit, like a
+   * router.
    */
   readonly queueBytesMax: number;
 }
@@ -88,7 +87,7 @@ export class Wire {
     this.#heldBytes += packet.byteLength;
   }
 
-  /** Returns the packets that were held back, and forgets them. */
+  /** Removes and returns the held packets. */
   release(): Bytes[] {
     const held = this.held;
     this.held = [];
@@ -96,7 +95,7 @@ export class Wire {
     return held;
   }
 
-  /** Breaks the path and loses all packets on it. */
+  /** Breaks the path and drops all packets in flight. */
   cutNow(): void {
     this.cut = true;
     this.epoch++;

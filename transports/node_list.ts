@@ -47,8 +47,8 @@ export function parseNodeList(entries: readonly string[], options: NodeListOptio
 }
 
 /**
- * Returns the origin of a `ws:` or `wss:` URL, such as `ws://host:port`, or undefined if `text` is no such
- * URL. Equal addresses have equal origins.
+ * Returns the origin of a `ws:` or `wss:` URL, such as `ws://host:port`, or undefined if `text` is not a
+ * valid WebSocket URL. Equal addresses have equal origins.
  */
 export function socketOrigin(text: string): string | undefined {
   if (!URL.canParse(text)) return undefined;

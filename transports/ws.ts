@@ -40,11 +40,11 @@ import { subprotocolsOf } from "./ws_subprotocol.ts";
 
 /** How long `stop()` waits for sockets to close before it terminates them. */
 const STOP_TIMEOUT_MS = 1_000;
-/** How many warnings are logged about peers whose addresses other nodes cannot use. */
+/** The maximum number of warnings about unusable peer addresses. */
 const ADDRESS_WARNINGS_MAX = 256;
 
 export interface WsTransportOptions {
-  /** Nodes only accept sockets of nodes with the same secret. Default: none. */
+  /** A node accepts sockets only from nodes with the same secret. Default: none. */
   readonly secret?: Secret | undefined;
   /**
    * The nodes to dial, each with a `url` (see `parseNodeList`). May be empty if other nodes dial this one.
@@ -53,8 +53,8 @@ export interface WsTransportOptions {
   /** The URL path on which nodes accept sockets of peers. Default: `/cluster`. */
   readonly channelName?: string;
   /**
-   * The address on which peers can dial this node, `ws://host:port`, or a function that returns it once it is
-   * known. Peers send it to other nodes. Default: none; then this node has to dial the others.
+   * The address (`ws://host:port`) at which peers can dial this node, or a function that returns the address
+   * once known. Peers pass the address on to other nodes. Default: none, so this node has to dial the others.
    */
   readonly advertise?: string | (() => string | undefined);
   /**
@@ -63,9 +63,8 @@ export interface WsTransportOptions {
    */
   readonly private?: boolean;
   /**
-   * The longest packet, in bytes. Must be the same on all nodes, because a longer packet closes the
-   * connection on which it arrives. On Bun, a server accepts no more than the `messageBytes` of its limits.
-   * Default: 262,144.
+   * The maximum packet size, in bytes. Must be the same on all nodes, because an oversized packet closes the
+   * connection on which it arrives. On Bun, the server's `messageBytes` limit also applies. Default: 262,144.
    */
   readonly packetBytesMax?: number;
   /** For connections to `wss://` addresses; see `DialOptions.tls`. */
@@ -107,7 +106,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   readonly #loops = new Map<WsPath, DialLoop>();
   /** Paths whose sockets are not completely closed. */
   readonly #sockets = new Set<WsPath>();
-  /** The nodeIds and addresses about which a warning was logged. */
+  /** The nodeIds and addresses that have already triggered a warning. */
   readonly #warnedOf = new Set<string>();
   #starting = false;
   #sink: TransportSink | undefined;
@@ -230,8 +229,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   }
 
   /**
-   * True while the first attempt to reach an address is in progress, and while a verified peer has not named
-   * its own peers yet.
+   * True while the first attempt to reach an address is in progress, and while a verified peer has not yet
+   * sent its peer list.
    */
   get isDiscovering(): boolean {
     return this.#book.isDialling || this.#table.provenPaths().some(({ hasNamedPeers }) => !hasNamedPeers);
@@ -360,7 +359,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   }
 
   /**
-   * Remembers the addresses in the hello of a verified peer. Warns if other nodes cannot use the peer's own
+   * Records the addresses from a verified peer's hello. Warns if other nodes cannot use the peer's own
    * address.
    */
   #learn(path: WsPath): void {

@@ -7,11 +7,11 @@ import type { NodeAddress } from "./node_list.ts";
 import { type Dialling, DialLoop } from "./ws_dial_loop.ts";
 import type { Hello } from "./ws_hello.ts";
 
-/** When a node has learnt more addresses than this, it forgets those that failed most often. */
+/** The maximum number of learnt addresses. Those with the most failures are evicted first. */
 const LEARNT_ADDRESSES_MAX = 256;
 
 export class AddressBook {
-  /** The loop for each address, by origin (`ws://host:port`). */
+  /** The dial loop for each address, by origin (`ws://host:port`). */
   readonly #loops = new Map<string, DialLoop>();
   /** Addresses that were learnt from peers but lead to this node itself. */
   readonly #own = new Set<string>();
@@ -40,7 +40,7 @@ export class AddressBook {
   }
 
   /**
-   * Remembers the addresses in the hello of a verified peer: its own address and those of other nodes.
+   * Records the addresses from a verified peer's hello: the peer's own address and those of other nodes.
    * `ownUrl` is the address that this node announces.
    */
   learn(hello: Hello, ownUrl: string | undefined): void {
@@ -77,7 +77,7 @@ export class AddressBook {
     loop.rest();
   }
 
-  /** True while the first attempt to reach any of the addresses is in progress. */
+  /** True while any address is still on its first connection attempt. */
   get isDialling(): boolean {
     return [...this.#loops.values()].some(({ isTried }) => !isTried);
   }

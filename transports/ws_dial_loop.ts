@@ -16,7 +16,7 @@ import type { TransportContext } from "../src/transport.ts";
 import { isPrivateUrl } from "./node_list.ts";
 
 const DIAL_TIMEOUT_MS = 5_000;
-/** The pause before the second attempt. It doubles with every failure. */
+/** The initial retry delay. The delay doubles with every failure. */
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5_000;
 /**
@@ -25,19 +25,19 @@ const BACKOFF_MS_MAX = 5_000;
  */
 const WARNING_AFTER_MS = 2_000;
 /**
- * The node at a learnt address may never return, for example because its container was replaced. The pauses
- * between attempts therefore grow to this share of the time since the first failure, up to a limit.
+ * The node at a learnt address may never return, for example because its container was replaced. The retry
+ * delay therefore grows to this fraction of the time since the first failure, up to a limit.
  */
 const LEARNT_PAUSE_SHARE = 0.1;
 const LEARNT_PAUSE_MS_MAX = 60_000;
-/** The pause before a shared address is dialled again to find further nodes. It doubles each time. */
+/** The initial delay before redialling a shared address to find more nodes. The delay doubles each time. */
 const SEARCH_MS_MIN = 1_000;
 const SEARCH_MS_MAX = 300_000;
 
-/** Returns all IP addresses of a host name, as they are written in URLs. */
+/** Returns all IP addresses of a host name, formatted for use in URLs. */
 export type AddressesOf = (host: string, signal: AbortSignal) => Promise<readonly string[]>;
 
-/** What all dial loops of a transport share. */
+/** The dependencies and callbacks shared by a transport's dial loops. */
 export interface Dialling {
   readonly context: TransportContext;
   readonly dialer: Dialer;
@@ -77,7 +77,7 @@ export class DialLoop {
   #timer: Timer | undefined;
   #dial: Dial | undefined;
   #failures = 0;
-  /** When the first of `#failures` happened. */
+  /** The time of the first failure counted in `#failures`. */
   #failingSince = 0;
   readonly #backoff: Backoff;
   readonly #searchBackoff: Backoff;
@@ -120,10 +120,7 @@ export class DialLoop {
     if (this.#state === "resting") this.#dialIn(0);
   }
 
-  /**
-   * Called when the node at this address is known to be `nodeId`. `alone` is true if no other node shares
-   * the address.
-   */
+  /** Records that `nodeId` was found at this address. `alone` is true if no other node shares the address. */
   found(nodeId: string, alone: boolean): void {
     if (alone) this.#shareable = false;
     this.#shared ||= this.#shareable && this.#nodeId !== undefined && this.#nodeId !== nodeId;
@@ -131,13 +128,13 @@ export class DialLoop {
   }
 
   /**
-   * Called when the verified connection to `nodeId` is lost. If that node is at this address, dials again
-   * after a short pause.
+   * Called when the verified connection to `nodeId` is lost. If that node is at this address, redials after a
+   * short delay.
    */
   lost(nodeId: string): void {
     this.#searchBackoff.reset();
     if (this.#state !== "resting") return;
-    // A random pause makes it unlikely that both nodes dial each other at the same moment.
+    // Jitter makes it unlikely that both nodes dial each other at the same moment.
     if (this.#nodeId === nodeId) this.#dialIn(jittered(this.#dialling.context.random, BACKOFF_MS_MIN));
     else this.#search();
   }
@@ -193,7 +190,7 @@ export class DialLoop {
     });
   }
 
-  /** If several nodes may share the address, dials it after a pause to find more of them. */
+  /** If several nodes may share the address, schedules a redial to discover more nodes. */
   #search(): void {
     this.#cancel();
     if (!this.#shareable) return;

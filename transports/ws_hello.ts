@@ -10,11 +10,11 @@ import { FlotillaError, reasonOf, shown } from "../src/lib/errors.ts";
 import { isNodeId } from "../src/lib/ids.ts";
 import { socketOrigin } from "./node_list.ts";
 
-/** The longest hello, in UTF-16 units. */
+/** The maximum length of a hello, in UTF-16 code units. */
 export const HELLO_LENGTH_MAX = 65_536;
-/** How many peers one hello may name. */
+/** The maximum number of peers listed in a hello. */
 const HELLO_PEERS_MAX = 256;
-/** The longest URL: `wss://`, a host name of 254 characters (including its final dot) and a port. */
+/** The maximum URL length: `wss://`, a host name of 254 characters (including its final dot) and a port. */
 const URL_LENGTH_MAX = 266;
 const FORMAT = 1;
 

@@ -10,16 +10,16 @@ import type { Socket, SocketEvents } from "../src/lib/socket.ts";
 import type { Path, RemoteEnd } from "../src/transport.ts";
 import { decodeHello, type Hello, HELLO_LENGTH_MAX } from "./ws_hello.ts";
 
-/** How long a socket may be open before the link layer has verified the identity of the peer. */
+/** The time limit for the link layer to verify a new socket's peer. */
 const PROOF_TIMEOUT_MS = 10_000;
 /**
- * How many bytes may wait in a socket, before and after the peer is verified. Links keep far fewer bytes in
- * flight, so a longer queue means that the peer does not read.
+ * The limits on a socket's send queue, in bytes, before and after the peer is verified. Links keep far fewer
+ * bytes in flight, so a longer queue means that the peer has stopped reading.
  */
 const UNPROVEN_QUEUE_BYTES_MAX = 1_048_576;
 const QUEUE_BYTES_MAX = 67_108_864;
 
-/** Why this node has closed a path. `WsTransport.counters` counts each reason. */
+/** The reason this node closed a path. `WsTransport.counters` has a counter for each reason. */
 export type Refusal =
   /** A message was invalid or came in the wrong order. */
   | "malformed"
@@ -31,7 +31,7 @@ export type Refusal =
   | "crowded"
   /** The peer claimed to have this node's own nodeId. */
   | "own-id"
-  /** The peer did not read. */
+  /** The peer stopped reading from the socket. */
   | "stalled";
 
 /** The events of a path. */
@@ -70,8 +70,8 @@ export class WsPath implements Path {
   /** The latest hello of the peer. */
   hello: Hello | undefined;
   /**
-   * Whether the peer has sent its second hello, which names its peers. A peer sends it when both nodes have
-   * verified each other.
+   * Whether the peer has sent its second hello, which contains its peer list. The second hello is sent once
+   * both nodes have verified each other.
    */
   hasNamedPeers = false;
   /** The version of this node's hello that was last sent to the peer; see `WsTransport`. */

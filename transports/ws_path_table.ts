@@ -1,9 +1,12 @@
 /** The open paths of a transport, by the nodeId that their peers claim. */
 import type { WsPath } from "./ws_path.ts";
 
-/** How many accepted paths may have unverified peers at the same time. */
+/** The maximum number of inbound paths with unverified peers. */
 const UNPROVEN_PATHS_MAX = 128;
-/** How many unverified peers may claim the nodeId of a node that is already connected and verified. */
+/**
+ * The maximum number of unverified peers that may claim the nodeId of a node that is already connected and
+ * verified.
+ */
 const UNPROVEN_RIVALS_MAX = 4;
 
 export class PathTable {

@@ -5,7 +5,7 @@ import { type Secret, secretsOf } from "../src/lib/secret.ts";
 /**
  * Returns the WebSocket subprotocols by which nodes with the same secret recognize each other: one for each
  * accepted secret, with the current secret first. A dialling node offers the first subprotocol, so the HTTP
- * server can refuse strangers before they get a socket. A subprotocol can be recorded and replayed, so the
+ * server can refuse outsiders before they get a socket. A subprotocol can be recorded and replayed, so the
  * links still verify the peer's identity.
  */
 export async function subprotocolsOf(secret: Secret | undefined): Promise<readonly string[]> {

@@ -16,8 +16,8 @@ export interface BrokerResult extends Provenance {
 }
 
 /**
- * A contender's aim for throughput is `RAW_SHARE` times that of plain publish/subscribe, or `SOCKET_IO_TIMES`
- * times that of Socket.IO. The lower of these two values counts.
+ * The throughput aim is the lower of two values: `RAW_SHARE` times the throughput of plain publish/subscribe,
+ * and `SOCKET_IO_TIMES` times Socket.IO's.
  */
 const RAW_SHARE = 0.8;
 const SOCKET_IO_TIMES = 5;
@@ -80,10 +80,7 @@ function row({ runtime, rounds }: BrokerResult, name: string): string[] {
 
 const speedOf = (round: BrokerRound): number => round.messagesPerSecond;
 
-/**
- * Divides the throughput of each round by that of the other contender's round with the same index. Returns
- * the median of these ratios.
- */
+/** Returns the median throughput ratio of `own` to `other`, compared round by round. */
 function ratio(own: readonly BrokerRound[], other: readonly BrokerRound[] = []): number {
   return median(own.flatMap((round, index) => {
     const beside = other[index];

@@ -22,7 +22,7 @@ export interface Order {
 export interface BatchesOrder {
   /** How many connections get each message. */
   readonly addressed: number;
-  /** How many batches wait for their answers at the same time. */
+  /** The maximum number of batches in flight. */
   readonly window: number;
   readonly ms: number;
 }

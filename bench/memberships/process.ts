@@ -73,7 +73,7 @@ await serveCommands(`ws://127.0.0.1:${listener.port}`, {
       chunk = [];
       await new Promise((resolve) => setImmediate(resolve));
     }
-    // Each promise resolves when all nodes know the member.
+    // Each promise resolves once the membership has been replicated to all nodes.
     await Promise.all([...chunks, ...chunk]);
     return { began, ended: now() };
   },

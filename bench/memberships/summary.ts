@@ -18,9 +18,9 @@ export interface RuntimeResult extends Provenance {
   readonly presence: Measured;
 }
 
-/** The aim for how many bytes a node needs for each channel member that is connected to another node. */
+/** A node's memory budget per remote channel member, in bytes. */
 const MEMBERSHIP_BYTES_AIM = 300;
-/** The aim for joins per second. A join counts when all nodes know it. */
+/** The target number of joins per second. A join counts once it has been replicated to all nodes. */
 const PER_SECOND_AIM = 50_000;
 
 export function table(results: readonly RuntimeResult[]): string {
@@ -69,7 +69,7 @@ export function aims(results: readonly RuntimeResult[]): string[] {
   });
 }
 
-/** Returns how many bytes presence adds on a node for each member that is connected to another node. */
+/** Returns a node's memory overhead for presence, in bytes per remote member. */
 function memberBytes({ plan, plain, presence }: RuntimeResult): number {
   const added = presence.memory.remoteBytesPerChannel - plain.memory.remoteBytesPerChannel;
   return added / plan.membersPerChannel;

@@ -8,7 +8,7 @@ import type { Joined, JoinOrder, Order } from "./process.ts";
 const FILE = `${ROOT}/bench/memberships/process.ts`;
 const NODES = 3;
 const MEET_MS_MAX = 30_000;
-/** How many channels a node joins with one command. */
+/** The maximum number of channels that one `join` command covers. */
 const PART_CHANNELS = 20_000;
 /** Connections on each node. */
 const CONNECTIONS = 1_000;
@@ -18,7 +18,7 @@ export interface Plan {
   readonly membersPerChannel: number;
 }
 
-/** The memory after all members have joined on one node, in bytes of heap. */
+/** Heap usage in bytes, after all members have joined through a single node. */
 export interface Memory {
   /** The bytes per membership on the node to which the members are connected. */
   readonly ownBytes: number;
@@ -26,7 +26,7 @@ export interface Memory {
   readonly remoteBytesPerChannel: number;
 }
 
-/** The measurements of the joins, which happen on several nodes at the same time. */
+/** Measurements of concurrent joins on several nodes. */
 export interface Joins {
   /** Joins per second. A join counts when it has been replicated to all nodes. */
   readonly perSecond: number;

@@ -71,7 +71,7 @@ export interface ThroughputRun {
 /** The sender's measurements at a steady pace. */
 export interface PacedRun {
   readonly messages: number;
-  /** The time from the call of `send()` to its answer. */
+  /** The time from calling `send()` until delivery is acknowledged. */
   readonly answerMsP50: number;
   readonly answerMsP99: number;
 }

@@ -26,7 +26,7 @@ export interface Order extends Setup {
 }
 
 export interface ThroughputOrder {
-  /** How many calls wait for their answers at the same time. */
+  /** The maximum number of calls in flight. */
   readonly window: number;
   readonly ms: number;
 }

@@ -1,6 +1,6 @@
 /**
- * The frames of relay.ts and raw_brokers.ts: batches of messages, and in reply the number of delivered
- * messages.
+ * The wire format of relay.ts and raw_brokers.ts. A request carries a batch of messages, and its reply
+ * carries the number of messages delivered.
  */
 
 /** The header of a message: connection number and payload length, 32 bits each. */

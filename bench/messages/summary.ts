@@ -17,8 +17,8 @@ export interface PairResult extends Provenance {
 }
 
 /**
- * A contender's aim for throughput is `RELAY_SHARE` times that of the relay, or `SOCKET_IO_TIMES` times that
- * of Socket.IO. The lower of these two values counts.
+ * The throughput aim is the lower of two values: `RELAY_SHARE` times the relay's throughput, and
+ * `SOCKET_IO_TIMES` times Socket.IO's.
  */
 export const RELAY_SHARE = 0.8;
 export const SOCKET_IO_TIMES = 10;
@@ -39,7 +39,7 @@ const HEAD = [
   "owner µs",
 ];
 
-/** A Markdown table, one row for each contender of each pair. */
+/** Returns a Markdown table with one row per contender and runtime pair (sender and owner). */
 export function table(results: readonly PairResult[]): string {
   const rows = results.flatMap((result) => Object.keys(result.rounds).map((name) => row(result, name)));
   return [HEAD, HEAD.map((_, index) => index < 2 ? "---" : "---:"), ...rows]
@@ -66,10 +66,7 @@ function row({ pair, rounds }: PairResult, name: string): string[] {
   ];
 }
 
-/**
- * Compares two contenders: divides the value of each round by that of the other contender's round with the
- * same index, and returns the median of these ratios. `of` returns the value of a round.
- */
+/** Returns the median ratio of `own` to `other`, compared round by round. `of` selects the metric. */
 function ratio(own: readonly Round[], other: readonly Round[] = [], of: (round: Round) => number): number {
   return median(own.flatMap((round, index) => {
     const beside = other[index];

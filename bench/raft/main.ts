@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- raft`: measures how long a cluster accepts no proposals after its leader was killed, and
  * how many proposals per second a leader handles. Runs on Node. Options:
- *   --kills N           how often to kill the leader of each cluster (default: 200)
+ *   --kills N           how many times to kill each cluster's leader (default: 200)
  *   --sizes LIST        sizes of the clusters whose leaders are killed (default: 3,5)
  *   --load-ms N         duration of each throughput measurement (default: 8,000)
  *   --only WHAT         only measure `kills` or `load` (default: both)

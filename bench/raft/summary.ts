@@ -22,14 +22,14 @@ export interface LoadResult extends Provenance {
 }
 
 export interface RaftResults {
-  /** The results by the number of nodes in the cluster. */
+  /** The results, keyed by cluster size. */
   readonly kills: Record<string, KillsResult>;
   readonly loads: Record<string, LoadResult>;
 }
 
 /**
- * The aims for the time from a kill to the next accepted proposal. For comparison: etcd 3.4 took 312 ms
- * (median) and 432 ms (maximum) on a comparable machine, with an election timeout of 150 ms.
+ * The target failover times, from killing the leader to the next accepted proposal. For comparison: etcd 3.4
+ * took 312 ms (median) and 432 ms (maximum) on a comparable machine, with an election timeout of 150 ms.
  */
 const GAP_P50_AIM_MS = 320;
 const GAP_MAX_AIM_MS = 600;

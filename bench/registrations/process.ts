@@ -61,7 +61,10 @@ await serveCommands(`ws://127.0.0.1:${listener.port}`, {
   /** Registers all ids. Returns the time at which the registration started. */
   register: () => inChunks((id) => cluster.registerConnection(id, {}, sink)),
   unregister: () => inChunks((id) => cluster.unregisterConnection(id)),
-  /** Waits until this node knows `total` connections, and returns the time at which that was the case. */
+  /**
+   * Waits until this node's directory holds `total` connections. Returns the time when that count was
+   * reached.
+   */
   seen: (total: number) => seen(total),
   dropped: (total: number) => dropped(total),
   usage: (): Usage => ({ cpuMs: cpuMs(), bytesSent: cluster.stats().links.bytesSent }),
@@ -74,8 +77,8 @@ await serveCommands(`ws://127.0.0.1:${listener.port}`, {
 });
 
 /**
- * Pads `beginning` to 36 characters. Creates a flat string: a concatenated one would refer to its parts in
- * memory.
+ * Pads `beginning` to 36 characters. Creates a flat string: a concatenated one would be a rope that retains
+ * its parts.
  */
 function idOf(beginning: string): string {
   const codes: number[] = [];

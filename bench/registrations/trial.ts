@@ -13,11 +13,11 @@ export type ThreeRuntimes = readonly [Runtime, Runtime, Runtime];
 
 /** The measurements of registering, or unregistering, all connections of a round. */
 export interface Stretch {
-  /** Connections per second, from the first call until all three nodes knew the change. */
+  /** Connections per second, timed from the first call until all three nodes have applied every change. */
   readonly perSecond: number;
   /** The processor time per connection, in microseconds, on the first node and on each of the others. */
   readonly cpuUs: { readonly owner: number; readonly peer: number };
-  /** How many bytes the first node sent to each other node for one client connection. */
+  /** The bytes that the first node sent to each peer, per client connection. */
   readonly wireBytes: number;
 }
 
@@ -34,10 +34,7 @@ export interface Million {
    * then register theirs at the same time.
    */
   readonly seconds: number;
-  /**
-   * For each node: its heap memory divided by the number of all routes. Its own connections count as routes,
-   * too.
-   */
+  /** Each node's heap usage per route, in bytes. A node's local connections also count as routes. */
   readonly heapBytes: readonly number[];
   /** Like `heapBytes`, but for resident memory. */
   readonly residentBytes: readonly number[];
@@ -155,8 +152,8 @@ async function stretch(
 }
 
 /**
- * Registers `each` connections on every node of `owners`. Returns how many ms it took until all nodes knew
- * `total` connections.
+ * Registers `each` connections on every node of `owners`. Returns the time in ms until every node's directory
+ * held `total` connections.
  */
 async function fill(
   owners: readonly Worker[],

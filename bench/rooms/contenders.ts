@@ -10,7 +10,7 @@ export interface RoomServer {
   readonly clientUrl: string;
   /** Where the other servers connect. Empty if they need no URL. */
   readonly peerUrl: string;
-  /** Sends a text to all clients of all servers. */
+  /** Sends a text message to all clients of all servers. */
   publish(text: string): unknown;
   stop(): Promise<void>;
 }

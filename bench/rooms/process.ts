@@ -3,7 +3,7 @@
  * the name of a contender, and ORDER is a `ServerOrder` or `ClientsOrder` as JSON.
  *
  * The clients' process decides when the first server publishes. It connects to the server's control port, and
- * each byte that it sends there is the number of publications for one turn of the event loop.
+ * each byte that it sends tells the server how many messages to publish in one turn of the event loop.
  */
 import { connect, createServer, type Socket } from "node:net";
 import process from "node:process";
@@ -31,11 +31,11 @@ export interface ClientsOrder {
   readonly payloadBytes: number;
 }
 
-/** An order to publish as fast as the clients receive the messages. */
+/** Settings for publishing as fast as the clients receive the messages. */
 export interface FullOrder {
   /** How many publications are made in one turn of the event loop. */
   readonly perTurn: number;
-  /** How many bursts of `perTurn` publications may be in flight to the clients. */
+  /** The maximum number of bursts in flight to the clients. A burst is `perTurn` publications. */
   readonly window: number;
   readonly ms: number;
 }
@@ -45,7 +45,7 @@ export interface Full {
   readonly ms: number;
 }
 
-/** An order to publish at a steady pace. */
+/** Settings for publishing at a fixed rate. */
 export interface PacedOrder {
   readonly perTurn: number;
   readonly turns: number;
@@ -61,7 +61,7 @@ export interface Latency {
 const HOST = "127.0.0.1";
 const ARRIVAL_MS_MAX = 30_000;
 const POLL_MS = 1;
-/** Each text begins with the time of its publication, in microseconds since the Unix epoch. */
+/** Each message starts with its publication timestamp, in microseconds since the Unix epoch. */
 const TIME_DIGITS = 16;
 /** The frames of Socket.IO have a few characters before the text: `42["m","`. */
 const SOCKET_IO_PREFIX = 8;
@@ -118,7 +118,10 @@ async function beClients(order: ClientsOrder): Promise<void> {
     const socket = connect(controlPort, HOST, () => resolve(socket.setNoDelay(true)));
   });
 
-  /** Waits until all clients have got all publications since `before`. */
+  /**
+   * Waits until every client has received `publications` more messages. `before` is the initial arrival
+   * count.
+   */
   const arrivedAll = (before: number, publications: number): Promise<void> =>
     until(() => arrived - before >= publications * clients, () => {
       const closed = all.reduce((sum, each) => sum + each.closed, 0);
@@ -164,7 +167,7 @@ async function until(isDone: () => boolean, problem: () => string): Promise<void
   }
 }
 
-/** Returns the time at the beginning of a text, in microseconds since the Unix epoch. */
+/** Parses the timestamp at the start of a message, in microseconds since the Unix epoch. */
 function timeIn({ kept, length }: RawFrame): number {
   const start = kept[0] === "4".charCodeAt(0) && length > kept.byteLength ? SOCKET_IO_PREFIX : 0;
   let time = 0;

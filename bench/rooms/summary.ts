@@ -17,10 +17,10 @@ export interface RuntimeResult extends Provenance {
   readonly rounds: Readonly<Record<string, Readonly<Partial<Record<Contender, readonly Round[]>>>>>;
 }
 
-/** The aims for deliveries per second, as a share of what the bare loop reaches. */
+/** The target delivery rates, as fractions of the bare loop's rate. */
 const BARE_SHARE_AIM = 0.9;
 const BARE_SHARE_AIM_IN_TURNS = 1;
-/** The aim for deliveries per second, as a multiple of what Socket.IO reaches. */
+/** The target delivery rate, as a multiple of Socket.IO's rate. */
 const SOCKET_IO_AIM = 3;
 
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;

@@ -19,11 +19,9 @@ const SERVERS = 3;
 export interface Plan {
   readonly clients: number;
   readonly payloadBytes: number;
-  /**
-   * How many publications are made in one turn of the event loop. Each of these numbers is measured separately.
-   */
+  /** The burst sizes to measure, in publications per turn of the event loop. */
   readonly perTurn: readonly number[];
-  /** How many bursts of `perTurn` publications may be in flight to the clients. */
+  /** The maximum number of bursts in flight to the clients. A burst is `perTurn` publications. */
   readonly window: number;
   readonly ms: number;
   readonly pacedTurns: number;
@@ -33,7 +31,7 @@ export interface Plan {
 export interface Round {
   /** How many messages all clients together received per second. */
   readonly deliveriesPerSecond: number;
-  /** The processor time per delivery in microseconds, of all servers together and of the clients. */
+  /** CPU time per delivery in microseconds, for all servers combined and for the clients. */
   readonly cpuUs: { readonly servers: number; readonly clients: number };
   /** The latency while messages are published at a steady pace. */
   readonly latencyMs: Latency;

@@ -26,7 +26,7 @@ export interface ClientOptions {
   readonly id: string;
   /** Whether to use the SDK's protocol. */
   readonly sdk: boolean;
-  /** The highest speed at which the client reads. 0: unlimited. */
+  /** The client's maximum read rate. 0: unlimited. */
   readonly bytesPerSecond: number;
   /** Called for each small message that arrives while the streams are running. */
   readonly small: (payload: Bytes) => void;
@@ -50,10 +50,7 @@ export class StreamClient {
   readonly #streams = new Map<number, Taken>();
   #socket: RawSocket | undefined;
   readonly #frames = new FrameReader((frame) => this.#frame(frame), KEPT_BYTES);
-  /**
-   * The earliest time at which the client may read again. It waits so that it does not exceed
-   * `bytesPerSecond`.
-   */
+  /** The earliest time of the next read. Throttles the client to `bytesPerSecond`. */
   #paceAt = 0;
 
   private constructor(options: ClientOptions) {

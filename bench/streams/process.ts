@@ -16,7 +16,7 @@ export interface Order {
   readonly url: string;
   /** The number of plain clients. One SDK client is connected in addition. */
   readonly clients: number;
-  /** The highest speed at which each client reads. 0: unlimited. */
+  /** Each client's maximum read rate. 0: unlimited. */
   readonly bytesPerSecond: number;
 }
 
@@ -24,9 +24,9 @@ export interface StreamOrder {
   readonly delivery: Delivery;
   /** The length of each stream. */
   readonly bytes: number;
-  /** How many streams are sent at the same time, each to another client. */
+  /** The number of concurrent streams, each to a different client. */
   readonly streams: number;
-  /** After how many ms to abort the streams. 0: never. */
+  /** Aborts the streams after this many milliseconds. 0: never. */
   readonly stopAfterMs: number;
   /** The interval at which small messages are sent while the streams are running. 0: none are sent. */
   readonly messageEveryMs: number;

@@ -10,7 +10,7 @@ import { bufferedBytes, serveBare, type ServerEnd } from "../support/bare_server
 import { chunksOf, type Owner, type Source } from "./contract.ts";
 
 /**
- * How many bytes the source and the relay may each buffer for all clients together. Each client gets an
+ * The total buffer limit in bytes, which applies separately to the source and the relay. Each client gets an
  * equal share, but at least `BUFFERED_BYTES_MIN`.
  */
 const BUFFERED_BYTES_MAX = 1_048_576;
@@ -129,7 +129,7 @@ function whenBelow(socket: ServerEnd, bytes: number, then: () => void): void {
   else setTimeout(whenBelow, POLL_MS, socket, bytes, then);
 }
 
-/** Lets the event loop send buffered bytes. Resolves in its next turn or, if `long`, after 1 ms. */
+/** Yields to the event loop so that sockets can flush. Resolves on the next turn, or after 1 ms if `long`. */
 function turn(long: boolean): Promise<void> {
   return new Promise((resolve) => long ? setTimeout(resolve, POLL_MS) : setImmediate(resolve));
 }

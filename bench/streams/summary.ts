@@ -23,14 +23,14 @@ export const LINES: readonly Line[] = [
   { name: "relay", contender: "relay", delivery: "chunks" },
 ];
 
-/** A measurement of memory. */
+/** A scenario in which memory usage is measured. */
 export interface MemoryCase {
   readonly name: string;
   readonly delivery: Delivery;
   /** The length of each stream, as a fraction of the option `--bytes`. */
   readonly share: number;
   readonly streams: number;
-  /** The highest speed at which the client reads. 0: unlimited. */
+  /** The client's maximum read rate. 0: unlimited. */
   readonly bytesPerSecond: number;
   readonly stopAfterMs: number;
 }
@@ -45,7 +45,7 @@ export const MEMORY_CASES: readonly MemoryCase[] = [
   { name: "chunks, 100 streams", delivery: "chunks", ...FAST, share: 1 / 100, streams: 100 },
 ];
 
-/** All rounds between two runtimes. Rounds with the same index are comparable. */
+/** All rounds for one runtime pair (source and owner). Rounds with the same index are comparable. */
 export interface PairResult extends Provenance {
   /** The runtimes of source and owner: `node > bun`, or only `bun` if they are the same. */
   readonly pair: string;
@@ -54,7 +54,7 @@ export interface PairResult extends Provenance {
   readonly loadBefore: number;
   readonly rounds: Readonly<Record<string, readonly Round[]>>;
   readonly latencies: Readonly<Record<string, readonly Reception[]>>;
-  /** The growth of memory, by the name of the measured case. Empty if memory was not measured. */
+  /** Memory growth, keyed by case name. Empty if memory was not measured. */
   readonly growth: Readonly<Record<string, Readonly<Record<"flotilla" | "relay", readonly Growth[]>>>>;
 }
 

@@ -26,8 +26,7 @@ interface RuntimeGlobals {
 
 const HOST = "127.0.0.1";
 /**
- * An idle timeout of 0 turns off the pings that Bun and Deno send by themselves. The servers then only handle
- * messages.
+ * An idle timeout of 0 turns off the automatic pings of Bun and Deno. The servers then only handle messages.
  */
 const NEVER = 0;
 

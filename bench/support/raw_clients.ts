@@ -6,7 +6,7 @@
 
 import { FrameReader, OPCODE, openRawSocket, type RawFrame, type RawSocket } from "./raw_socket.ts";
 
-/** How many clients connect at the same time. */
+/** The maximum number of concurrent connection attempts. */
 const CONNECTING_MAX = 128;
 const CONNECT_MS_MAX = 60_000;
 /** An empty pong frame, masked with zeros: clients must mask their frames. */

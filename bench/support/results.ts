@@ -14,11 +14,11 @@ the machine's load average before a run: other work makes results worse. *Aims* 
 library.
 `;
 
-/** The circumstances of a benchmark run. */
+/** When, where and on which commit a benchmark ran. */
 export interface Provenance {
   /** The short commit hash, followed by `+` if the library has uncommitted changes. */
   readonly commit: string;
-  /** The date and time of the run, in the format ISO 8601 and in UTC. */
+  /** The date and time of the run (ISO 8601, UTC). */
   readonly date: string;
   readonly machine: string;
   readonly versions: Readonly<Record<Runtime, string>>;

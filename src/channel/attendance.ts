@@ -4,12 +4,12 @@ import type { Member } from "./contract.ts";
 
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
-  /** The latest of the person's connections, also after it has gone. */
+  /** The person's most recent connection. Kept after that connection closes. */
   member: Member;
   connections: number;
-  /** Until when one of the person's lost connections may come back, in `Clock.now()` milliseconds. */
+  /** The end of the grace period for reconnecting, in `Clock.now()` milliseconds. */
   awaitedUntil: number;
-  /** A timer that runs while the person has no connection. When it ends, the person has left. */
+  /** Runs while the person has no connection, and emits `leave` when it fires. */
   absence: Timer | undefined;
 }
 
@@ -20,8 +20,8 @@ interface Place {
 }
 
 /**
- * Turns the connections that come and go in one channel into people who join and leave. A person leaves when the
- * last connection was removed on purpose, or has been gone for `leaveDelayMs`.
+ * Derives per-person `join` and `leave` events from the connections in one channel. A person leaves when
+ * their last connection is explicitly removed, or after a grace period (`leaveDelayMs`) without a connection.
  */
 export class Attendance {
   readonly #clock: Clock;
@@ -33,9 +33,9 @@ export class Attendance {
   readonly #places = new Map<string, Place>();
 
   /**
-   * `present` are the members that the channel already has. `emit` is not called for them. If a node has gone
-   * down, `silentMsOf` returns how many milliseconds ago this node last heard from it. That time counts
-   * towards `leaveDelayMs` for the members on the lost node. For all other nodes, `silentMsOf` returns 0.
+   * `present` lists the channel's initial members. `emit` is not called for them. If a node has gone down,
+   * `silentMsOf` returns how many milliseconds ago this node last heard from it. That time counts towards
+   * `leaveDelayMs` for the members on the lost node. For all other nodes, `silentMsOf` returns 0.
    */
   constructor(
     clock: Clock,
@@ -62,7 +62,7 @@ export class Attendance {
 
   /**
    * Must be called when a connection is no longer in the channel. `isFinal` is true if the connection was
-   * removed on purpose, and is not expected to come back.
+   * explicitly removed and is not expected to reconnect.
    */
   absent(connectionId: string, isFinal: boolean): void {
     const place = this.#places.get(connectionId);
@@ -70,7 +70,7 @@ export class Attendance {
     if (place === undefined || person === undefined) return;
     this.#places.delete(connectionId);
     const now = this.#clock.now();
-    // The connections of a dead node are reported late, so another connection may have been lost more recently.
+    // A node failure is detected late, so a connection that was lost after it may have set a later deadline.
     const lostAt = now - this.#silentMsOf(place.member.nodeId);
     if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
     if (--person.connections > 0) return;
@@ -83,13 +83,13 @@ export class Attendance {
     else person.absence = this.#clock.timer(delayMs, leave);
   }
 
-  /** Returns the members who have no connection now, and have not left yet. */
+  /** Returns the disconnected members who are still in their grace period. */
   awaited(): Member[] {
     const people = [...this.#people.values()];
     return people.filter(({ absence }) => absence !== undefined).map(({ member }) => member);
   }
 
-  /** Returns the details of a connection, until `absent()` is called for the connection. */
+  /** Returns a connection's details, or undefined once `absent()` has been called for it. */
   memberOf(connectionId: string): Member | undefined {
     return this.#places.get(connectionId)?.member;
   }

@@ -20,7 +20,7 @@ import {
 import { Presence } from "./presence.ts";
 import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
-/** How many unreachable nodes are remembered. */
+/** The maximum number of unreachable nodes to remember. */
 const UNREACHABLE_MAX = 1_000;
 
 export interface AudiencesContext {
@@ -31,17 +31,17 @@ export interface AudiencesContext {
   readonly options: ChannelsOptions & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
 }
 
-/** The members of one channel with the option `presence`. */
+/** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
   members(): Member[];
   watch(listener: (event: "join" | "leave", member: Member) => void): Unsubscribe;
 }
 
 /**
- * Who belongs to which audience. An audience is a channel (key: `c` + name) or a user (key: `u` + userId).
+ * Tracks audience membership. An audience is a channel (key: `c` + name) or a user (key: `u` + userId).
  *
  * Two tables are replicated to all nodes. One says which nodes have connections or listeners in an audience.
- * The other lists the members of the channels with the option `presence`.
+ * The other lists the members of channels that have `presence` enabled.
  */
 export class Audiences {
   readonly #clock: Clock;
@@ -119,7 +119,9 @@ export class Audiences {
     return true;
   }
 
-  /** Must be called when this node has met the other nodes. Only members that come later count as joining. */
+  /**
+   * Must be called once this node has joined the cluster. Members discovered earlier trigger no `join` event.
+   */
   joined(): void {
     this.#presence.hasJoined = true;
   }
@@ -151,7 +153,7 @@ export class Audiences {
 
   /**
    * Returns the nodes that have connections or listeners in an audience. Also returns the nodes that have not
-   * sent their part of the table yet, because they may have some.
+   * sent their part of the table yet, because they may have subscribers too.
    */
   nodesOf(audience: string): string[] {
     const nodeIds = new Set(this.#subscriptionClaims.table.ownersOf(audience));
@@ -167,7 +169,7 @@ export class Audiences {
     return this.#subscriptionClaims.table.ids(prefix, after, limit);
   }
 
-  /** Returns the members of a channel. Returns undefined if it does not have the option `presence`. */
+  /** Returns a channel's members, or undefined unless the channel has `presence` enabled. */
   presenceOf(channel: string): ChannelPresence | undefined {
     const { presence = false, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT } = this.#optionsOf(channel);
     if (!presence) return undefined;
@@ -178,8 +180,9 @@ export class Audiences {
   }
 
   /**
-   * Adds a connection of this node to an audience. If the connection is already there, changes its user, and its
-   * `info` unless `newInfo` is undefined. Throws `backpressure` if the connection belongs to too many audiences.
+   * Adds a connection of this node to an audience. If the connection is already a member, updates its userId
+   * and, if `newInfo` is given, its `info`. Throws `backpressure` if the connection belongs to too many
+   * audiences.
    */
   join(audience: string, connection: LocalConnection, newInfo: string | undefined): void {
     const { connectionId, details, outbox } = connection;
@@ -200,8 +203,8 @@ export class Audiences {
   }
 
   /**
-   * Removes a connection of this node from an audience. `isFinal` is true if the connection was removed on
-   * purpose, and false if it has closed. Returns false if the connection did not belong to the audience.
+   * Removes a connection of this node from an audience. `isFinal` is true if the connection was explicitly
+   * removed, and false if it has closed. Returns false if the connection did not belong to the audience.
    */
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);
@@ -210,12 +213,12 @@ export class Audiences {
     return true;
   }
 
-  /** Whether this process listens to an audience. */
+  /** Whether the audience has a listener in this process. */
   isHeard(audience: string): boolean {
     return this.#subscriptions.isHeard(audience);
   }
 
-  /** Adds a listener of this process to an audience. Returns a function that removes it. */
+  /** Adds an in-process listener to an audience. Returns a function that removes it. */
   listen(audience: string): () => void {
     return this.#subscriptions.listen(audience);
   }
@@ -223,7 +226,7 @@ export class Audiences {
   /**
    * Resolves when all connected nodes know that they must send the audience's publications to this node.
    * Waits even for nodes that are suspected to be down, because they may still be publishing. With presence,
-   * also waits until the members are replicated, but not to the suspected nodes.
+   * also waits until the members are replicated to every node that is not suspected.
    */
   async confirmed(audience: string): Promise<void> {
     const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
@@ -249,7 +252,7 @@ function serviceOf(replication: Replication): LinkService {
   };
 }
 
-/** In a pattern, an asterisk stands for any text. */
+/** Compiles a channel pattern, in which `*` is a wildcard. */
 function regExpOf(pattern: string): RegExp {
   return new RegExp(`^${pattern.replace(/[\\^$.+?()[\]{}|]/g, "\\$&").replaceAll("*", "[^]*")}$`);
 }

@@ -8,8 +8,8 @@ type Answer =
   | { readonly error: { readonly code: string; readonly message: string } };
 
 /**
- * Calls between the channels of two nodes, with JSON values. If the called handler throws a `FlotillaError`,
- * the calling node gets an error with the same code and message.
+ * Node-to-node RPC for channel operations. Arguments and results are JSON values. If the called handler
+ * throws a `FlotillaError`, the calling node gets an error with the same code and message.
  */
 export class ChannelRequests {
   readonly #nodeId: string;

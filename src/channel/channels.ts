@@ -36,7 +36,7 @@ import {
   type User,
 } from "./contract.ts";
 
-/** How many members a node puts into one answer. */
+/** The maximum number of members per page of a reply. */
 const PAGE_MEMBERS = 1_000;
 
 const channelAudience = (name: string): string => `c${name}`;
@@ -46,7 +46,7 @@ export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   readonly directory: Pick<Directory, "localConnection" | "localConnections" | "lookup" | "resolve">;
   readonly router: Pick<ClusterRouter, "closeConnection">;
-  /** The memory that messages may take while they wait for the clients of this node. */
+  /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly clock: Clock;
   readonly random: Random;
@@ -55,13 +55,13 @@ export interface ChannelsContext {
     & ChannelsOptions
     & Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
-  /** Resolves when this node knows the other nodes. Calls that need the other nodes wait until then. */
+  /** Resolves once this node has joined the cluster. Calls that involve peers wait until then. */
   readonly joined: Joined;
 }
 
 /** The options with which a connection of this node subscribes. */
 export interface SubscribeOptions extends MemberOptions {
-  /** Whether the client wants to know who joins and leaves. Only for SDK clients. */
+  /** Whether to send the client `join` and `leave` events. Only for SDK clients. */
   readonly presence?: boolean;
 }
 
@@ -82,13 +82,13 @@ export class Channels {
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
   readonly #requests: ChannelRequests;
-  /** The listeners of this process for the messages of a channel, by audience. */
+  /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
-  /** The SDK clients that want to know who joins and leaves, by channel. */
+  /** The SDK clients that receive `join` and `leave` events, keyed by channel. */
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
   /** The SDK clients that get a `missed` frame as soon as their outbox has room. */
   readonly #lagging = new Set<Outbox>();
-  /** Resolves when this node has met the other nodes after its start. Undefined from then on. */
+  /** Resolves once this node has joined the cluster. Undefined from then on. */
   #joining: Promise<void> | undefined;
 
   /** Must be called before the links start, because it registers services with them. */
@@ -131,7 +131,7 @@ export class Channels {
     }, () => {});
   }
 
-  /** Whether this node knows the subscribers and members of all connected nodes. */
+  /** Whether this node has received the subscribers and members of all connected nodes. */
   get synced(): boolean {
     return this.#audiences.synced;
   }
@@ -168,7 +168,7 @@ export class Channels {
     return await this.#publisher.publish({ audience: EVERYONE }, data, nodesOf, options);
   }
 
-  /** See `Channel.publish`. `sender` is the connection that publishes the message, or by default a server. */
+  /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes. */
   async publish(
     name: string,
     data: string | Uint8Array,
@@ -259,13 +259,13 @@ export class Channels {
 
   // --- This node's own connections ---
 
-  /** Must be called when a connection of this node was registered. */
+  /** Must be called after a local connection is registered. */
   opened(connection: LocalConnection): void {
     const { userId } = connection.details;
     if (userId !== null) this.#audiences.join(userAudience(userId), connection, "null");
   }
 
-  /** Must be called when a connection of this node was registered again with the same socket. */
+  /** Must be called when a local connection is re-registered with the same socket. */
   changed(connection: LocalConnection, earlier: LocalConnection): void {
     const { details: { userId }, outbox } = connection;
     if (userId === earlier.details.userId) return;
@@ -276,7 +276,7 @@ export class Channels {
     this.opened(connection);
   }
 
-  /** Must be called when a connection of this node is no longer registered. */
+  /** Must be called after a local connection is unregistered. */
   closed({ outbox }: LocalConnection): void {
     for (const audience of [...this.#audiences.audiencesOf(outbox)]) this.#leave(audience, outbox, false);
   }
@@ -300,7 +300,10 @@ export class Channels {
     await this.#confirmed(name);
   }
 
-  /** Resolves when the other nodes know of a subscription to the channel. A new node must first meet those nodes. */
+  /**
+   * Resolves once the peers have confirmed this node's subscription to the channel. A node that has just
+   * started first waits until it has joined the cluster.
+   */
   async #confirmed(name: string): Promise<void> {
     if (this.#joining !== undefined) await this.#joining;
     await this.#audiences.confirmed(channelAudience(name));
@@ -312,7 +315,7 @@ export class Channels {
     return outbox?.sink === sink && this.#leave(channelAudience(name), outbox, true);
   }
 
-  /** Does the same as `Channel.remove`, unless the connection has closed or has another socket now. */
+  /** Like `Channel.remove`, but does nothing if `sink` is no longer the connection's socket. */
   revoke(connectionId: string, sink: ConnectionSink, name: string): void {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink === sink) this.#expel(outbox, name);
@@ -354,7 +357,7 @@ export class Channels {
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
-  /** Sends an SDK client the events `join` and `leave` of a channel from now on. */
+  /** Starts forwarding a channel's `join` and `leave` events to an SDK client. */
   #feed(name: string, outbox: Outbox): void {
     let feed = this.#feeds.get(name);
     if (feed === undefined) {
@@ -388,8 +391,8 @@ export class Channels {
   }
 
   /**
-   * Makes a request to the node that has the connection, and repeats it if the client moves to another node in the
-   * meantime. Rejects with `not-found` if no node has the connection.
+   * Sends a request to the node that owns the connection, and retries if the client moves to another node in
+   * the meantime. Rejects with `not-found` if no node owns the connection.
    */
   async #atOwner(
     connectionId: string,
@@ -430,7 +433,7 @@ export class Channels {
     return this.#expel(outbox, name);
   }
 
-  /** Returns the connections that belong to an audience. Asks the nodes that have some of them. */
+  /** Lists an audience's connections by querying every node that may have subscribers. */
   async #listed(audience: string): Promise<Member[]> {
     await this.#context.joined();
     const members = new Map<string, Member>();
@@ -439,7 +442,7 @@ export class Channels {
         const page = await this.#requests.call(nodeId, "members", { audience, after }) as Page;
         for (const member of page.members) {
           const other = members.get(member.connectionId);
-          // While a client moves to another node, both nodes may list its connection. The later entry counts.
+          // While a client moves to another node, both nodes may list its connection. The newer entry wins.
           if (other === undefined || other.joinedAt <= member.joinedAt) {
             members.set(member.connectionId, member);
           }
@@ -465,7 +468,7 @@ export class Channels {
     return { members, next: null };
   }
 
-  /** Tells the SDK clients in channels that they may have missed publications. */
+  /** Notifies every SDK client with a channel subscription that it may have missed publications. */
   #reportMissed(): void {
     const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
@@ -475,8 +478,8 @@ export class Channels {
   }
 
   /**
-   * Sends an SDK client a `presence` or `missed` frame. If there is no room for the frame, the client gets one
-   * `missed` frame as soon as there is room, so that it loads the members again.
+   * Sends an SDK client a `presence` or `missed` frame. If the outbox is full, drops the frame and sends a
+   * single `missed` frame once the outbox is writable, so that the client reloads the member list.
    */
   #notify(outbox: Outbox, frame: Bytes): void {
     outbox.send(frame, frame.byteLength, (outcome) => {
@@ -516,7 +519,7 @@ export class Channels {
     return this.#presenceOf(name).watch(listener);
   }
 
-  /** Throws `unsupported` unless the channel has the option `presence`. */
+  /** Throws `unsupported` unless the channel has `presence` enabled. */
   #presenceOf(name: string): ChannelPresence {
     const presence = this.#audiences.presenceOf(name);
     if (presence !== undefined) return presence;

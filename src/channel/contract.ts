@@ -10,35 +10,35 @@ import type { PublishOptions } from "../router/contract.ts";
 
 export type { Member, MessageInfo };
 
-/** The numbers that mark the messages of channels on the links. They are not TCP ports. */
+/** Logical ports (not TCP ports) that identify channel traffic on the links between nodes. */
 export const SUBSCRIPTIONS_PORT = 9;
 export const MEMBERS_PORT = 10;
 export const CHANNEL_REQUESTS_PORT = 11;
 
-/** The longest `info` of a member, in bytes of JSON. */
+/** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;
 
 /** The options of the channels whose name matches a pattern. They must be the same on all nodes. */
 export interface ChannelOptions {
   /**
-   * Whether all nodes know the members of the channel, so that the events `join` and `leave` exist. This costs
-   * memory on every node for each member. Default false.
+   * Whether to replicate the channel's member list to all nodes, which enables `join` and `leave` events.
+   * This costs memory on every node for each member. Default false.
    */
   readonly presence?: boolean;
   /**
-   * A member has left when it has had no connection for this many milliseconds. A member who reconnects in time
-   * has neither left nor joined. Default 5,000.
+   * The grace period before a disconnected member leaves the channel, in milliseconds. Reconnecting within
+   * this period triggers neither `leave` nor `join`. Default 5,000.
    */
   readonly leaveDelayMs?: number;
 }
 
 export interface ChannelsOptions {
   /**
-   * The options of channels, by pattern: in `room:*`, the asterisk stands for any text. If several patterns
+   * Channel options, keyed by a name pattern such as `room:*`, where `*` is a wildcard. If several patterns
    * match a name, the first one applies. Must be the same on all nodes.
    */
   readonly channels: Readonly<Record<string, ChannelOptions>>;
-  /** The most channels to which one connection can be subscribed. */
+  /** The maximum number of channel subscriptions per connection. */
   readonly connectionChannelsMax: number;
 }
 
@@ -47,13 +47,14 @@ export const CHANNELS_DEFAULTS: ChannelsOptions = { channels: {}, connectionChan
 export const LEAVE_DELAY_MS_DEFAULT = 5_000;
 
 export interface ChannelPublishOptions extends PublishOptions {
-  /** The id of a connection that does not get the message, for example the one that has sent it. */
+  /** The id of a connection to exclude, for example the sender's. */
   readonly except?: string;
 }
 
 export interface MemberOptions {
   /**
-   * What others see of the member, for example `{ name: "Ann" }`: a JSON value of at most 1 KiB. Default null.
+   * Member metadata that is visible to others, for example `{ name: "Ann" }`: a JSON value of at most 1 KiB.
+   * Default null.
    */
   readonly info?: unknown;
 }
@@ -68,8 +69,8 @@ export interface Channel {
    * read it. Publications of this node to one channel arrive in the order of the calls. Rejects with
    * `invalid-option`, `too-large`, `aborted` or `not-running`.
    *
-   * A node that has just started first waits until it knows the others. If you pass `timeoutMs` and the wait
-   * takes longer, the call sends nothing, and rejects with `timeout`.
+   * A node that has just started first waits until it has discovered its peers. If you pass `timeoutMs` and
+   * the wait takes longer, the call sends nothing, and rejects with `timeout`.
    */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**
@@ -91,8 +92,8 @@ export interface Channel {
    */
   remove(connectionId: string): Promise<boolean>;
   /**
-   * Resolves with the subscribed connections of all nodes. Without the option `presence`, this asks the nodes
-   * with subscribers, and leaves out those that do not answer in time.
+   * Resolves with the subscribed connections of all nodes. Without the option `presence`, this queries every
+   * node that has subscribers, and skips nodes that time out.
    *
    * A member who loses the connection leaves only after `leaveDelayMs`. Until then, the member stays in the
    * list if this process or one of its clients listens to `join` and `leave`.
@@ -105,7 +106,7 @@ export interface Channel {
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**
    * Calls `listener` when a member joins or leaves. A user with several connections joins once and leaves once.
-   * Throws `unsupported` unless the channel has the option `presence`.
+   * Throws `unsupported` unless the channel has `presence` enabled.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
 }
@@ -124,7 +125,7 @@ export interface User {
   close(code?: number, reason?: string): Promise<number>;
 }
 
-/** Whether `value` can be the option `channels`. */
+/** Whether `value` is valid for the `channels` option. */
 export function isChannelOptions(value: unknown): boolean {
   return typeof value === "object" && value !== null && !Array.isArray(value) &&
     Object.values(value).every((options) => {
@@ -135,7 +136,7 @@ export function isChannelOptions(value: unknown): boolean {
     });
 }
 
-/** Throws `invalid-option` unless `name` can be the name of a channel. */
+/** Throws `invalid-option` unless `name` is a valid channel name. */
 export function checkChannelName(name: unknown): asserts name is string {
   if (
     typeof name === "string" && name !== "" && name !== "." && name !== ".." && name.isWellFormed() &&
@@ -155,10 +156,10 @@ export function infoOf(options: MemberOptions): string | undefined {
   try {
     text = JSON.stringify(info);
   } catch (cause) {
-    throw new FlotillaError("invalid-option", "cannot subscribe: info has no JSON form", { cause });
+    throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
   }
   if (text === undefined) {
-    throw new FlotillaError("invalid-option", "cannot subscribe: info has no JSON form");
+    throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable");
   }
   const bytes = utf8Length(text);
   if (bytes <= INFO_BYTES_MAX) return text;

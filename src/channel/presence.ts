@@ -9,12 +9,12 @@ import type { Subscription } from "./subscriptions.ts";
 /** Separates the channel name from the connectionId in the id of a claim. No connectionId contains it. */
 const SEPARATOR = "\0";
 /**
- * The value of a member's claim after the member was removed on purpose. The claim itself is withdrawn right
+ * The value of a member's claim after the member was explicitly removed. The claim itself is withdrawn right
  * afterwards. This value tells the other nodes not to wait for the member to come back.
  */
 const LEFT = "left";
 
-/** How long this node remembers when it last heard from a node that has gone down, in milliseconds. */
+/** How long to keep the last-seen time of a node that has gone down, in milliseconds. */
 const SILENCE_KEPT_MS = 600_000;
 
 type PresenceListener = (event: "join" | "leave", member: Member) => void;
@@ -25,12 +25,12 @@ interface Watch {
 }
 
 /**
- * The members of all channels that have the option `presence`. In the replicated `claims`, each node claims the
+ * The members of all channels that have `presence` enabled. In the replicated `claims`, each node claims the
  * members that are connected to it.
  */
 export class Presence {
   /**
-   * Whether this node has met the other nodes. Until then, it is still learning who the members are, and does
+   * Whether this node has joined the cluster. Until then, it is still learning who the members are, and does
    * not emit `join` for them.
    */
   hasJoined = false;
@@ -38,7 +38,7 @@ export class Presence {
   readonly #clock: Clock;
   /** The ids of the members' claims, by channel. */
   readonly #members = new Map<string, Ids>();
-  /** The channels whose events `join` and `leave` this process needs. */
+  /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new Map<string, Watch>();
   /**
    * For each node that has gone down, by nodeId: when this node last heard from it, in `Clock.now()`
@@ -63,7 +63,9 @@ export class Presence {
     this.#claims.put(channel + SEPARATOR + connectionId, ++this.#lastHandle, value);
   }
 
-  /** Withdraws one of this node's connections. `isFinal`: whether it was removed on purpose. */
+  /**
+   * Withdraws a local connection's membership. `isFinal` is true if the connection was explicitly removed.
+   */
   remove(channel: string, { connectionId }: Subscription, isFinal: boolean): void {
     const id = channel + SEPARATOR + connectionId;
     if (isFinal) this.#claims.put(id, ++this.#lastHandle, LEFT);
@@ -71,15 +73,14 @@ export class Presence {
   }
 
   /**
-   * Returns the members of a channel. While somebody listens to `join` and `leave`, this includes members who
-   * have lost their connection but have not left yet. If such a member comes back, there is no event `join`,
-   * so the listener must already know the member.
+   * Returns the members of a channel. While the channel has `join` or `leave` listeners, this includes
+   * disconnected members in their grace period. They must stay listed because reconnecting emits no `join`.
    */
   members(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
     const members = attendance?.awaited() ?? [];
     for (const id of this.#members.get(channel) ?? []) {
-      // The table drops the claims of a dead node at once, but `attendance` learns that in a later turn.
+      // The table drops the claims of a dead node at once, but `attendance` is only notified in a later turn.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
@@ -137,8 +138,9 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // Ignores `LEFT` if another node also claims the member. The old node has then removed a client that had
-    // already moved. It is about to withdraw its claim, and then the new node's claim wins again.
+    // Ignores `LEFT` if another node also claims the member. In that case the old node removed a client that
+    // had already moved. The old node is about to withdraw its claim, and then the new node's claim wins
+    // again.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);

@@ -4,13 +4,12 @@ import { type Deadline, Deadlines } from "../lib/deadlines.ts";
 import type { Claims } from "../replica/claims.ts";
 
 /**
- * After its last subscriber has left, this node still claims to have subscribers for this many milliseconds.
- * Without this delay, a client that joins and leaves again and again would cause a message to every node each
- * time.
+ * How long this node keeps its claim on an audience after the last local subscriber leaves, in milliseconds.
+ * Without this delay, a client that repeatedly joins and leaves would trigger a broadcast each time.
  */
 const LINGER_MS = 1_000;
 
-/** Says that one of this node's connections belongs to an audience. */
+/** A local connection's membership in an audience. */
 export interface Subscription {
   readonly connectionId: string;
   readonly userId: string | null;
@@ -18,24 +17,24 @@ export interface Subscription {
   /** JSON text. */
   readonly info: string;
   readonly joinedAt: number;
-  /** Increases with each subscription of this node. */
+  /** A sequence number that increases with each new subscription on this node. */
   readonly number: number;
 }
 
 interface Audience {
   readonly subscriptions: Map<Outbox, Subscription>;
-  /** How many listeners of this process belong to the audience. */
+  /** The number of in-process listeners for the audience. */
   listeners: number;
   /**
-   * The number of the change with which this node claimed the audience. A peer that has applied this change
-   * knows the claim.
+   * The sequence number of the table change that added this node's claim on the audience. A peer that has
+   * applied this change has the claim.
    */
   readonly change: number;
 }
 
 /**
  * Tracks which connections of this node belong to which audience (a channel or a user). The replicated table
- * `claims` tells all nodes in which audiences this node has connections or listeners.
+ * `claims` advertises the audiences that have connections or listeners on this node.
  */
 export class Subscriptions {
   readonly #claims: Claims;
@@ -56,7 +55,7 @@ export class Subscriptions {
     });
   }
 
-  /** Returns the connections of this node that belong to the audience, in the order in which they have joined. */
+  /** Returns the audience's local connections, in join order. */
   of(name: string): Iterable<Subscription> {
     return this.#audiences.get(name)?.subscriptions.values() ?? [];
   }
@@ -66,8 +65,8 @@ export class Subscriptions {
   }
 
   /**
-   * Returns the number of the change with which this node claimed the audience, or 0 if nobody on this node
-   * belongs to the audience.
+   * Returns the sequence number of the table change that added this node's claim on the audience, or 0 if
+   * this node has no such claim.
    */
   changeOf(name: string): number {
     return this.#audiences.get(name)?.change ?? 0;
@@ -104,12 +103,12 @@ export class Subscriptions {
     return subscription;
   }
 
-  /** Whether this process listens to the audience. */
+  /** Whether the audience has a listener in this process. */
   isHeard(name: string): boolean {
     return (this.#audiences.get(name)?.listeners ?? 0) > 0;
   }
 
-  /** Adds a listener of this process to the audience. Returns a function that removes it. */
+  /** Adds an in-process listener to the audience. Returns a function that removes it. */
   listen(name: string): () => void {
     const audience = this.#audience(name);
     audience.listeners++;

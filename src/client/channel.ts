@@ -15,8 +15,8 @@ import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 
 /**
- * If the server could not decide whether to allow a subscription, the client retries after one to two times
- * this many milliseconds. The pause is random, so that not all clients retry at once.
+ * The base delay before retrying a subscription after the server's handler failed, in milliseconds. Random
+ * jitter of up to 100% is added, so that clients do not all retry at once.
  */
 const PAUSE_MS = 2_000;
 /**
@@ -30,7 +30,7 @@ interface Wanted {
   readonly promise: Promise<void>;
   resolve: () => void;
   reject: (error: FlotillaError) => void;
-  /** Whether the client has been subscribed since the call of `subscribe()`. */
+  /** Whether a node has granted the subscription at least once since `subscribe()` was called. */
   wasGranted: boolean;
 }
 
@@ -40,7 +40,7 @@ interface Events {
   readonly leave: Member;
   readonly subscribed: { readonly recovered: boolean };
   readonly removed: FlotillaError;
-  /** Only for this class: the client has a new connection. */
+  /** Internal event: the client has a new connection. */
   readonly connected: null;
 }
 
@@ -61,7 +61,7 @@ export type Ask = (
 const refuseName: Ask = () =>
   Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name has a lone surrogate"));
 
-/** One channel, as this client uses it. It subscribes again on each new connection. */
+/** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
   readonly name: string;
   readonly #ask: Ask;
@@ -70,9 +70,9 @@ export class Channel implements ClientChannel {
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
   #wantsPresence = false;
-  /** How many requests to subscribe have no reply yet. */
+  /** The number of subscribe requests in flight. */
   #inFlight = 0;
-  /** The number of the latest request to subscribe. */
+  /** The sequence number of the latest subscribe request. */
   #lastNumber = 0;
   /** The timer that retries the subscription after a server failure. */
   #pause: Timer | undefined;
@@ -122,7 +122,7 @@ export class Channel implements ClientChannel {
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
       this.#events.on("leave", (member) => changes.set(personOf(member), null)),
-      // The request is repeated, and its reply is newer than the events of the lost connection.
+      // After a reconnect the request is resent, so its reply supersedes the events collected so far.
       this.#events.on("connected", () => changes.clear()),
     ];
     try {
@@ -152,7 +152,10 @@ export class Channel implements ClientChannel {
     void this.#enter();
   }
 
-  /** Subscribes if the application wants that. `isNew` is false if the call only updates a subscription. */
+  /**
+   * Sends a subscribe request if the application still wants the subscription. `isNew` is false if the
+   * request only updates an existing subscription.
+   */
   async #enter(isNew = true): Promise<void> {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
@@ -173,7 +176,7 @@ export class Channel implements ClientChannel {
       if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else {
-        // The node may grant a later request.
+        // A newer subscribe request has been sent and may still succeed, so unsubscribe to undo it.
         if (number < this.#lastNumber) void this.#leave();
         this.#removed(error);
       }
@@ -203,7 +206,7 @@ export class Channel implements ClientChannel {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
     else {
-      // A request to subscribe that is still in flight may undo the removal, so the client also unsubscribes.
+      // A subscribe request that is still in flight may undo the removal, so the client also unsubscribes.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
     }

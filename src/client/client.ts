@@ -54,7 +54,7 @@ export class Client implements FlotillaClient {
   #openedAt = 0;
   /** The number of attempts to reconnect since the last stable connection. */
   #attempts = 0;
-  /** The timer of the pause before the next attempt to reconnect. */
+  /** The backoff timer for the next reconnect attempt. */
   #pause: Timer | undefined;
   /** Aborts the current attempt to reconnect. Undefined if there is none. */
   #attempt: AbortController | undefined;
@@ -261,7 +261,9 @@ export class Client implements FlotillaClient {
     });
   }
 
-  /** Sends everything that has waited for a connection. */
+  /**
+   * Makes `connection` the current connection, resubscribes, and sends pending requests and queued messages.
+   */
   #use(connection: ServerConnection): void {
     this.#connection = connection;
     connection.inUse = true;
@@ -312,13 +314,16 @@ export class Client implements FlotillaClient {
     this.#tryLater(isRedirected || isReplacing ? 0 : this.#delayMs(), close.reason);
   }
 
-  /** Returns a random pause, so that clients that lost the same node do not all reconnect at once. */
+  /**
+   * Returns a backoff delay with jitter, so that clients that lost the same node do not all reconnect at
+   * once.
+   */
   #delayMs(): number {
     const { reconnectDelayMs, reconnectDelayMsMax, random } = this.#settings;
     return random.float() * Math.min(reconnectDelayMsMax, reconnectDelayMs * 2 ** this.#attempts);
   }
 
-  /** `reason` says why there is no connection. */
+  /** Schedules a reconnect attempt. `reason` says why the client is disconnected. */
   #tryLater(delayMs: number, reason: string): void {
     if (this.#ended) return;
     const attempt = ++this.#attempts;
@@ -331,10 +336,7 @@ export class Client implements FlotillaClient {
     });
   }
 
-  /**
-   * Tries to reconnect now. Does not wait for the end of a pause, and aborts an attempt that is still
-   * running.
-   */
+  /** Tries to reconnect immediately. Skips any remaining backoff delay and aborts any attempt in progress. */
   async #try(): Promise<void> {
     this.#stopTrying();
     const attempt = this.#attempt = new AbortController();

@@ -51,15 +51,15 @@ export interface ConnectOptions {
   /** How long a node may take to accept the client, in milliseconds. Default 10,000. */
   readonly connectTimeoutMs?: number | undefined;
   /**
-   * Called for each new connection, the first time before `connect()` resolves. Messages that this function
-   * sends through `connection` arrive before all others, for example to join a room again. All other messages
-   * wait until the promise of this function resolves. If the function throws, or takes longer than
+   * Called for each new connection. The first call happens before `connect()` resolves. Messages that this
+   * function sends through `connection` arrive before all others, which is useful for rejoining a room. All
+   * other messages wait until the returned promise resolves. If the function throws, or takes longer than
    * `connectTimeoutMs`, the attempt to connect fails.
    */
   readonly onConnect?: ((connection: NewConnection) => unknown) | undefined;
   /**
-   * How long the node may be silent before the client gives up the connection and opens a new one, in
-   * milliseconds. The client pings a silent node before that. At least 500; default 25,000.
+   * How long the node may be silent before the client drops the connection and opens a new one, in
+   * milliseconds. The client pings a silent node before this timeout expires. At least 500; default 25,000.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /**
@@ -73,16 +73,16 @@ export interface ConnectOptions {
   /** Whether to reconnect when the connection is lost. Default true. */
   readonly reconnect?: boolean | undefined;
   /**
-   * The upper limit of the first pause before reconnecting, in milliseconds. The limit doubles with every
-   * attempt, and each pause is random between 0 and the limit. There is no pause if the node was shutting
-   * down and named another node. Default 500.
+   * The maximum delay before the first reconnect attempt, in milliseconds. The maximum doubles with every
+   * attempt, and the actual delay is random between 0 and that maximum. There is no delay after a redirect
+   * from a node that is shutting down. Default 500.
    */
   readonly reconnectDelayMs?: number | undefined;
-  /** No pause before reconnecting is longer than this, in milliseconds. Default 30,000. */
+  /** The cap on the reconnect delay, in milliseconds. Default 30,000. */
   readonly reconnectDelayMsMax?: number | undefined;
   /**
-   * How many bytes of messages are kept while there is no connection. With 0, `send()` returns false during
-   * that time. Default 1 MiB.
+   * The maximum number of bytes to queue while the client is disconnected. With 0, `send()` returns false
+   * during that time. Default 1 MiB.
    */
   readonly queueBytesMax?: number | undefined;
   /**
@@ -95,7 +95,7 @@ export interface ConnectOptions {
   readonly logger?: Logger | undefined;
   /** The clock and the timers that the client uses, for tests. Default: the runtime's clock. */
   readonly clock?: Clock | undefined;
-  /** Chooses the random pauses before reconnecting. Default: the runtime's random numbers. */
+  /** The source of randomness for reconnect jitter. Default: the runtime's random number generator. */
   readonly random?: Pick<Random, "float"> | undefined;
 }
 
@@ -117,7 +117,7 @@ export interface RequestOptions {
 
 /** How a connection, or a client, ended. */
 export interface ClientClose {
-  /** A WebSocket close code. 1006: the connection broke off. 1002: the node broke the protocol. */
+  /** A WebSocket close code. 1006: the connection closed abnormally. 1002: the node violated the protocol. */
   readonly code: number;
   readonly reason: string;
   /** The URL of another node, if the node was shutting down and named one. */
@@ -127,8 +127,8 @@ export interface ClientClose {
 /** The events of a client. Add your listeners directly after `await connect(…)`, before any other `await`. */
 export interface ClientEvents {
   /**
-   * A message. A binary message is a view of a larger buffer. If you read its `buffer`, start at its
-   * `byteOffset`.
+   * A message has arrived. A binary message is a view of a larger buffer. If you read its `buffer`, start at
+   * its `byteOffset`.
    */
   readonly message: string | Bytes;
   /**
@@ -150,7 +150,7 @@ export interface ClientEvents {
 export interface FlotillaClient extends AsyncDisposable {
   /** Identifies this connection in the whole cluster. */
   readonly connectionId: string;
-  /** The node that has the connection. */
+  /** The id of the node that the client is connected to. */
   readonly nodeId: string;
   /** Whether the client is connected now. */
   readonly connected: boolean;
@@ -161,9 +161,9 @@ export interface FlotillaClient extends AsyncDisposable {
   /** Resolves when the client has ended; never rejects. */
   readonly closed: Promise<ClientClose>;
   /**
-   * Sends one message. While there is no connection, messages wait in order for the next connection. Returns
-   * false, and does not send the message, if too many bytes are waiting or the client has ended. Messages
-   * that are in flight when a connection breaks may be lost. The bytes are copied.
+   * Sends one message. While there is no connection, messages are queued in order for the next connection.
+   * Returns false, and does not send the message, if too many bytes are queued or the client has ended.
+   * Messages that are in flight when a connection breaks may be lost. The bytes are copied.
    *
    * @throws FlotillaError `invalid-option` if `data` is neither a string nor a Uint8Array
    */
@@ -217,8 +217,8 @@ export interface FlotillaClient extends AsyncDisposable {
    */
   reconnect(): void;
   /**
-   * Calls `listener` for each event, until the returned function is called. Errors of listeners are only
-   * logged.
+   * Calls `listener` for each event, until the returned function is called. Errors thrown by listeners are
+   * only logged.
    */
   on<Name extends keyof ClientEvents>(name: Name, listener: (event: ClientEvents[Name]) => void): Unsubscribe;
   /**
@@ -233,8 +233,9 @@ export interface FlotillaClient extends AsyncDisposable {
 export interface ClientChannel {
   readonly name: string;
   /**
-   * Subscribes, now and after each reconnect. Resolves when the client gets everything that is published from
-   * then on. Rejects with a FlotillaError, for example `unauthorized` if the client may not subscribe.
+   * Subscribes, now and after each reconnect. Resolves once the subscription is active: the client receives
+   * every later publication. Rejects with a FlotillaError, for example `unauthorized` if the client may not
+   * subscribe.
    */
   subscribe(): Promise<void>;
   /** Ends the subscription. */
@@ -273,7 +274,7 @@ export interface IncomingProgress {
   readonly bytes: number;
   /** The length of the whole stream in bytes; null if the sender did not give it. */
   readonly totalBytes: number | null;
-  /** The average speed during about the last second. */
+  /** The average transfer rate over roughly the last second. */
   readonly bytesPerSecond: number;
 }
 
@@ -283,7 +284,7 @@ export interface IncomingProgress {
  * time.
  */
 export interface IncomingStream {
-  /** The number of this stream. No other stream of the same connection has it. */
+  /** The stream's id, unique within its connection. */
   readonly id: number;
   /** The JSON value that the sender attached; null if there is none. */
   readonly metadata: unknown;

@@ -21,9 +21,7 @@ export class Dialler {
   #home = 0;
   readonly #settings: ClientSettings;
   #redirect: URL | undefined;
-  /**
-   * The number of redirects since the last stable connection. Begins again at 0 after too many redirects.
-   */
+  /** The number of redirects since the last stable connection. Resets when the limit is exceeded. */
   #redirects = 0;
 
   constructor(homes: readonly URL[], settings: ClientSettings) {

@@ -36,8 +36,7 @@ const PROMPT_SLOT_MS = 100;
 const LATE_CREDIT_MS = 4;
 
 /**
- * Reports to the node what the reader of a stream does. The last call for a stream is `cancelled()` or
- * `finished()`.
+ * Reports a stream's read progress to the node. The last call for a stream is `cancelled()` or `finished()`.
  */
 export interface StreamFeedback {
   credit(stream: number, bytes: number, chunks: number): void;
@@ -60,7 +59,7 @@ export class Incoming implements IncomingStream {
   readonly #waiting: Bytes[] = [];
   readonly #watchers: (() => void)[] = [];
   #controller: ReadableStreamDefaultController<Bytes> | undefined;
-  /** Resolves the pending call of `#pull()`. Undefined while the reader does not wait for data. */
+  /** Resolves the pending call of `#pull()`. Undefined unless the reader is waiting for data. */
   #pulled: (() => void) | undefined;
   /**
    * `arrived`: all data have arrived, and the client has confirmed that to the node. `over`: nothing is left
@@ -159,7 +158,7 @@ export class Incoming implements IncomingStream {
 
   async bytes(): Promise<Bytes> {
     if (this.readable.locked) {
-      throw new FlotillaError("invalid-option", `cannot read stream ${this.id}: it is being read already`);
+      throw new FlotillaError("invalid-option", `cannot read stream ${this.id}: it is already being read`);
     }
     const parts: Bytes[] = [];
     const reader = this.readable.getReader();
@@ -247,7 +246,10 @@ export class Incoming implements IncomingStream {
     });
   }
 
-  /** Cancels the stream at the node. Returns the reason, or undefined if the stream was over already. */
+  /**
+   * Cancels the stream, and notifies the node if data is still arriving. Returns the reason, or undefined if
+   * the stream had already ended.
+   */
   #stop(reason = "the reader cancelled the stream"): string | undefined {
     if (this.#state === "over") return undefined;
     if (this.#state === "arriving") this.#feedback.cancelled(this.id, reason);

@@ -6,7 +6,7 @@ import type { ClientSettings, RequestOptions } from "./contract.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
-/** How many requests may wait for their reply. */
+/** The maximum number of pending requests. */
 const REQUESTS_MAX = 10_000;
 
 interface Pending {
@@ -99,7 +99,7 @@ export class Requests {
     this.#pending.get(number)?.settle(data);
   }
 
-  /** Returns whether requests that were sent on `connection` have no reply yet. */
+  /** Returns whether any request sent on `connection` is still awaiting a reply. */
   isWaitingFor(connection: ServerConnection): boolean {
     for (const pending of this.#pending.values()) if (pending.connection === connection) return true;
     return false;

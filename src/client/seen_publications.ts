@@ -1,14 +1,20 @@
 import type { PublicationId } from "../client_protocol.ts";
 
-/** How many publishing nodes a client remembers. Each restart of a node counts as a new node. */
+/**
+ * The maximum number of publishing nodes that a client remembers. Each restart of a node counts as a new
+ * node.
+ */
 export const ORIGINS_MAX = 1_000;
 
 /**
- * Recognizes publications that arrive twice. This happens if a client gets a publication from one node, and
- * then moves to a node that the publication has not reached yet.
+ * Detects duplicate publications. A duplicate arrives if a client gets a publication from one node, and then
+ * moves to a node that the publication has not reached yet.
  */
 export class SeenPublications {
-  /** The latest number from each origin. One number is enough, because each origin's publications are in order. */
+  /**
+   * The latest sequence number from each origin. One number is enough, because each origin's publications are
+   * in order.
+   */
   readonly #latest = new Map<number, number>();
 
   /** Records a publication. Returns false if it, or a later one of the same origin, has arrived before. */

@@ -22,12 +22,12 @@ import { SilenceWatch } from "./silence_watch.ts";
 /** The first message that a node sends to a client. */
 export type Hello = Extract<ToClient, { kind: "hello" }>;
 
-/** Receives what happens on a connection. The methods must not throw. */
+/** Handlers for a connection's events. They must not throw. */
 export interface ConnectionEvents {
   message(data: string | Bytes): void;
   /** Passes a new stream to the application. Returns false if the application has no listener for streams. */
   stream(stream: IncomingStream): boolean;
-  /** Answers a request of the node. Never rejects. */
+  /** Answers a request from the node. Never rejects. */
   request(topic: number, data: string | Bytes): Promise<string | Uint8Array | FlotillaError>;
   channel(frame: ChannelFrame): void;
   /** The client may have missed publications in its channels. */
@@ -44,9 +44,9 @@ export class ServerConnection implements StreamFeedback {
   readonly connectionId: string;
   readonly nodeId: string;
   readonly url: URL;
-  /** Called for each reply of the node, even if `start()` has not been called. */
+  /** Called for each reply from the node, even if `start()` has not been called. */
   replied: (number: number, data: ReplyData) => void = () => {};
-  /** Returns whether requests that were sent on this connection have no reply yet. */
+  /** Returns whether any request sent on this connection is still awaiting a reply. */
   isAwaited: () => boolean = () => false;
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
@@ -66,11 +66,11 @@ export class ServerConnection implements StreamFeedback {
   #leaving = false;
   #closing = false;
   #closedHere = false;
-  /** The URL to which a leaving node has sent the client. */
+  /** The URL to which a leaving node has redirected the client. */
   #redirect: string | undefined;
   /**
-   * How the connection ended, if this side has ended it. Reported instead of the socket's close code and
-   * reason.
+   * The close code and reason, if the client ended the connection. They override those that the socket
+   * reports.
    */
   #verdict: ClientClose | undefined;
   #end: ClientClose | undefined;
@@ -125,11 +125,11 @@ export class ServerConnection implements StreamFeedback {
   refusal(data: string | Uint8Array): FlotillaError | undefined {
     const { byteLength } = typeof data === "string" ? utf8(data) : data;
     return byteLength > this.#messageBytesMax
-      ? new FlotillaError("too-large", `cannot get a reply: ${byteLength} bytes are too long for the node`)
+      ? new FlotillaError("too-large", `cannot get a reply: ${byteLength} bytes exceed the node's limit`)
       : undefined;
   }
 
-  /** Finds out now whether the node can still be reached. */
+  /** Pings the node immediately to check that it is still reachable. */
   check(): void {
     this.#watch.check();
   }
@@ -261,8 +261,8 @@ export class ServerConnection implements StreamFeedback {
   }
 
   /**
-   * Sends nothing more, because the node is shutting down. Requests that are in flight still reach the node,
-   * so the client first waits for their replies. If that takes too long, the node closes the socket.
+   * Stops sending, because the node is shutting down. Requests that are in flight still reach the node, so
+   * the client first waits for their replies. If that takes too long, the node closes the socket.
    */
   #leave(redirect: string | null): void {
     this.#redirect = redirect ?? undefined;

@@ -4,11 +4,11 @@ import { CLIENT_PING_SHARE } from "../lib/heartbeat.ts";
 import type { Socket } from "../lib/socket.ts";
 
 /**
- * How many times the client checks for the answer to its ping before it drops the connection. One check is
- * not enough: when a machine or browser tab wakes up, timers may fire before the received data are read.
+ * How many times the client checks for a pong before it drops the connection. One check is not enough: when a
+ * machine or browser tab wakes up, timers may fire before the received data are read.
  */
 const LOOKS = 2;
-/** The lowest speed at which a long message may arrive, in bytes per millisecond: 256 kbit/s. */
+/** The slowest transfer rate tolerated for a long message, in bytes per millisecond (256 kbit/s). */
 const SLOW_BYTES_PER_MS = 32;
 
 /** Notices that the node can no longer be reached, although the socket is still open. See `lib/heartbeat.ts`. */
@@ -19,10 +19,7 @@ export class SilenceWatch {
   readonly #lost: () => void;
   #heardAt = 0;
   #bufferedBytes = 0;
-  /**
-   * How many times the client has looked for the answer to its ping. Undefined while the client is not
-   * waiting for an answer.
-   */
+  /** How many times the client has checked for a pong. Undefined while no ping is outstanding. */
   #looks: number | undefined;
   #timer: Timer | undefined;
 

@@ -47,29 +47,31 @@ export interface ClusterEvents extends RaftEvents {
   connectionclose: { connectionId: string };
   /**
    * A message that this node has sent did not arrive at a connection, or may not have arrived. `outcome` says
-   * why. `nodeId` is the node that has or had the connection, or null if that node is unknown. Not emitted
-   * for streams and broadcasts.
+   * why. `nodeId` is the node that owns, or last owned, the connection, or null if that node is unknown. Not
+   * emitted for streams and broadcasts.
    */
   undelivered: { connectionId: string; outcome: Outcome; nodeId: string | null };
-  /** This node is being drained or is shutting down, and has sent a batch of its clients to other nodes. */
+  /**
+   * This node is being drained or is shutting down, and has redirected a batch of its clients to other nodes.
+   */
   drain: DrainProgress;
   /** This node shuts down because it cannot work, for example because another node has the same nodeId. */
   fatal: FlotillaError;
 }
 
-/** Progress of a node that moves its clients to other nodes. */
+/** The progress of a drain, in which a node moves its clients to other nodes. */
 export interface DrainProgress {
-  /** The number of clients that this node still has. */
+  /** The number of clients still connected to this node. */
   readonly left: number;
   /** The number of clients that have arrived on other nodes so far. */
   readonly moved: number;
   /** The number of clients in the latest batch. */
   readonly batch: number;
-  /** How long this node waited for the batch to arrive, in milliseconds. */
+  /** How long this node waited for the batch's clients to reconnect to other nodes, in milliseconds. */
   readonly ms: number;
 }
 
-/** A batch of clients that a leaving node sent to other nodes. */
+/** A batch of clients that a leaving node redirected to other nodes. */
 export interface DrainBatch {
   readonly size: number;
   /** The number of clients of this batch that arrived on other nodes before the next batch was sent. */
@@ -77,7 +79,7 @@ export interface DrainBatch {
   readonly ms: number;
 }
 
-/** What became of the clients of a node that was drained or has shut down. */
+/** The outcome of moving a node's clients during a drain or shutdown. */
 export interface DrainReport {
   /**
    * The number of clients that arrived on other nodes. For clients that get a new id there, this is an
@@ -86,7 +88,7 @@ export interface DrainReport {
   readonly moved: number;
   /** The number of clients that were closed without a redirect, because no other node could take them. */
   readonly refused: number;
-  /** The number of clients that were redirected and did not arrive in time. */
+  /** The number of redirected clients that did not reconnect to another node in time. */
   readonly timedOut: number;
   /**
    * How many clients were sent to each node, and how many arrived there. The keys are nodeIds. If nodes share
@@ -102,15 +104,15 @@ export interface DrainOptions {
   /** Whether to redirect all clients at once, without waiting for anything. Default false. */
   readonly force?: boolean | undefined;
   /**
-   * How long moving the clients and finishing the streams may take, in milliseconds. Default 30,000. With 0,
-   * all clients are redirected at once, as with `force`.
+   * The time limit for moving clients and finishing streams, in milliseconds. Default 30,000. With 0, all
+   * clients are redirected at once, as with `force`.
    */
   readonly deadlineMs?: number | undefined;
   /** Aborting this signal redirects the remaining clients at once, like a second call with `force`. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A node in the answer of `/api/cluster`: the node that answers, or another one. */
+/** One node's entry in the `/api/cluster` response. Describes either the responding node or a peer. */
 export interface NodeView {
   readonly nodeId: string;
   readonly status: PeerStatus;
@@ -122,7 +124,7 @@ export interface NodeView {
   readonly connections: number;
   /** Where clients reach the node: `ws://host:port`. Null if it is unknown. */
   readonly publicUrl: string | null;
-  /** True if the node takes no clients, because it is drained or leaving, or is a witness or a guest. */
+  /** True if the node accepts no clients, because it is drained or leaving, or is a witness or a guest. */
   readonly draining: boolean;
 }
 
@@ -162,7 +164,7 @@ export interface ClusterStats {
   /** How many messages and bytes this node has handed to the sockets of its clients. */
   readonly messagesOut: number;
   readonly bytesOut: number;
-  /** The number of bytes that wait for this node's clients right now. */
+  /** The number of bytes currently queued for this node's clients. */
   readonly queuedBytes: number;
   /** The streams that are open right now. */
   readonly streams: StreamsInFlight;
@@ -187,9 +189,7 @@ export type RejectionKind =
   | "handler-failed";
 
 export interface BroadcastOptions extends PublishOptions {
-  /**
-   * Sends the message only to the connections of the node with this nodeId. Default: to those of all nodes.
-   */
+  /** Restricts the broadcast to the connections of the given node. Default: all nodes. */
   readonly nodeId?: string;
 }
 
@@ -199,9 +199,9 @@ export interface Cluster {
   /** True from the call of `start()` until `shutdown()` has moved the clients. */
   readonly running: boolean;
   /**
-   * Whether this node takes clients and knows the connections of the nodes that were running before it. It
+   * Whether this node accepts clients and knows the connections of the nodes that were running before it. It
    * waits up to 5 s for these nodes. While this node is waiting, messages to unknown connections wait instead
-   * of ending with `not-found`. `GET /readyz` tells load balancers the same.
+   * of failing with `not-found`. `GET /readyz` exposes this value to load balancers.
    */
   readonly ready: boolean;
   /** Starts this node. Does not wait for other nodes: see `ready`. */
@@ -214,11 +214,11 @@ export interface Cluster {
   shutdown(options?: DrainOptions): Promise<DrainReport>;
   /**
    * Moves the clients to the other nodes, and sends new clients there too, until `undrain()`. The node keeps
-   * running. Clients that receive a stream are moved when it has ended, or at the deadline. Resolves when all
-   * clients have been moved. Rejects with `invalid-option` or `not-running`.
+   * running. A client that is receiving a stream is moved when the stream ends, or at the deadline. Resolves
+   * when all clients have been moved. Rejects with `invalid-option` or `not-running`.
    */
   drain(options?: DrainOptions): Promise<DrainReport>;
-  /** Takes clients again after `drain()`. Ends a drain that is under way. Throws `not-running`. */
+  /** Resumes accepting clients after `drain()`. Cancels any drain in progress. Throws `not-running`. */
   undrain(): void;
   /**
    * Adds a connection to the cluster. `sink` is its socket. Without `sink`, the connection provider must have
@@ -232,8 +232,8 @@ export interface Cluster {
    */
   registerConnection(connectionId: string, details: Partial<ConnectionDetails>, sink?: ConnectionSink): void;
   /**
-   * Removes a connection of this node from the cluster without closing its socket. If `sink` is given, but
-   * the connection has another socket by now, the connection stays in the cluster.
+   * Removes a connection of this node from the cluster without closing its socket. If `sink` is given and is
+   * no longer the connection's socket, the connection stays in the cluster.
    */
   unregisterConnection(connectionId: string, sink?: ConnectionSink): void;
   /**
@@ -246,8 +246,8 @@ export interface Cluster {
     options?: DeliverOptions,
   ): Promise<Map<string, Outcome>>;
   /**
-   * Sends one message. Resolves with true if the message has arrived, and with false if it has not arrived or
-   * if that is unknown.
+   * Sends one message. Resolves with true if it was delivered, and with false if delivery failed or is
+   * unconfirmed.
    */
   routeMessage(connectionId: string, data: string | Uint8Array, options?: DeliverOptions): Promise<boolean>;
   /** Sends one message to each of the connections, like `routeMessage()`. */
@@ -283,10 +283,10 @@ export interface Cluster {
   ): Promise<Map<string, boolean>>;
   /**
    * Sends one message to all connections of the cluster, or of one node. Resolves as soon as the nodes have
-   * passed the message to their sockets, without waiting for slow clients. While the memory for clients
-   * (`clientBytesMax`) is full, the nodes wait until there is room. Rejects with `invalid-option`,
-   * `too-large`, `aborted`, `not-running`, or `not-found` if `nodeId` names no connected node. A node that has
-   * just started waits like `requestNodes()`, and may reject with `timeout`.
+   * passed the message to their sockets, without waiting for slow clients. While the memory budget for client
+   * queues (`clientBytesMax`) is exhausted, the nodes wait until there is room. Rejects with
+   * `invalid-option`, `too-large`, `aborted`, `not-running`, or `not-found` if `nodeId` names no connected
+   * node. A node that has just started waits like `requestNodes()`, and may reject with `timeout`.
    */
   broadcast(data: string | Uint8Array, options?: BroadcastOptions): Promise<Published>;
   /**
@@ -303,10 +303,10 @@ export interface Cluster {
   /** Returns all connections of a user, whose `userId` comes from `authenticate`. */
   user(userId: string): User;
   /**
-   * Answers the requests with this name that other nodes, or this one, make with `requestNode()`. `handler`
-   * gets the data and the nodeId of the asking node, and returns text, bytes or a promise of them. Returns a
-   * function that removes the handler. Can be called at any time. Throws `invalid-option` if the name already
-   * has a handler.
+   * Registers the handler for `requestNode()` calls with this name, from any node including this one.
+   * `handler` gets the data and the nodeId of the calling node, and returns text, bytes or a promise of them.
+   * Returns a function that removes the handler. Can be called at any time. Throws `invalid-option` if the
+   * name already has a handler.
    *
    * @example
    * ```ts
@@ -316,10 +316,10 @@ export interface Cluster {
    */
   onNodeRequest(name: string, handler: NodeRequestHandler): Unsubscribe;
   /**
-   * Asks one node and resolves with its reply. `timeoutMs` is `deliveryTimeoutMs` by default. Rejects with
-   * `node-lost`, `timeout`, `aborted`, `backpressure`, `too-large`, `handler-failed`, `not-running`, or
-   * `unsupported` if the node has no handler for this name. If this node has just started and is not connected
-   * to that node yet, it waits like `requestNodes()`.
+   * Sends a request to one node and resolves with its reply. `timeoutMs` is `deliveryTimeoutMs` by default.
+   * Rejects with `node-lost`, `timeout`, `aborted`, `backpressure`, `too-large`, `handler-failed`,
+   * `not-running`, or `unsupported` if the node has no handler for this name. If this node has just started
+   * and is not connected to the target yet, the call waits like `requestNodes()`.
    */
   requestNode(
     nodeId: string,
@@ -328,12 +328,12 @@ export interface Cluster {
     options?: NodeRequestOptions,
   ): Promise<string | Bytes>;
   /**
-   * Asks all connected nodes and this one. Resolves with the reply or the error of each node, by nodeId. Rejects
-   * with `invalid-option` or `not-running`.
+   * Sends a request to this node and all connected peers. Resolves with the reply or the error of each node,
+   * by nodeId. Rejects with `invalid-option` or `not-running`.
    *
-   * A node that has just started first waits until it knows the others (see `ready`). If `timeoutMs` or `signal`
-   * ends this wait, the call sends nothing, and rejects with `timeout` or `aborted`. Without `timeoutMs`, the
-   * default deadline counts from the end of the wait.
+   * A node that has just started first waits until it has discovered its peers (see `ready`). If `timeoutMs`
+   * or `signal` ends this wait, the call sends nothing, and rejects with `timeout` or `aborted`. Without
+   * `timeoutMs`, the default deadline counts from the end of the wait.
    */
   requestNodes(
     name: string,
@@ -374,13 +374,13 @@ export interface Cluster {
   /** Opens a stream to one connection and returns its writable end. */
   openStream(connectionId: string, options?: StreamOptions): OutgoingStream;
   /**
-   * Returns the nodeId of the node that has the connection, as far as this node knows. Returns undefined if
-   * this node does not know the connection.
+   * Returns the id of the node that owns the connection, according to this node's directory. Returns
+   * undefined if the connection is unknown.
    */
   getConnectionNodeId(connectionId: string): string | undefined;
   /**
-   * Asks the node that has the connection for the connection's details. Resolves with undefined if no node
-   * has the connection. Rejects with `node-lost`, `timeout` or `not-running`.
+   * Fetches a connection's details from the node that owns it. Resolves with undefined if no node owns the
+   * connection. Rejects with `node-lost`, `timeout` or `not-running`.
    */
   getConnection(connectionId: string): Promise<ConnectionInfo | undefined>;
   /**
@@ -394,7 +394,7 @@ export interface Cluster {
    */
   listConnections(options: ListOptions): Promise<ConnectionPage>;
   /**
-   * Closes a connection on any node. `code` is 1000 by default. Resolves with false if no node has the
+   * Closes a connection on any node. `code` is 1000 by default. Resolves with false if no node owns the
    * connection.
    */
   closeConnection(connectionId: string, code?: number, reason?: string): Promise<boolean>;

@@ -16,9 +16,9 @@ import type { Overview } from "./overview.ts";
 import type { Redirects } from "./redirects.ts";
 import { Spread } from "./spread.ts";
 
-/** How long to wait at most until the peers have acknowledged that this node is leaving. */
+/** The maximum time to wait for peers to acknowledge that this node is leaving. */
 const ANNOUNCE_MS_MAX = 1_000;
-/** How long to wait at most until another node has taken over the leadership. */
+/** The maximum time to wait for a leadership transfer. */
 const HAND_OVER_MS_MAX = 2_000;
 /** Clients with open requests are moved this many milliseconds before the deadline. */
 const LAST_CALL_MS = 2_000;
@@ -53,9 +53,9 @@ export function resolveDrainOptions(
   return { force, deadlineMs, signal };
 }
 
-/** The parts of a node that take part in its drain. */
+/** The node components that a drain uses. */
 export interface DrainParts {
-  /** How many messages of clients the application is still handling. */
+  /** The number of client messages that the application is still handling. */
   readonly unhandled: { messages: number };
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
@@ -70,7 +70,7 @@ export interface DrainParts {
 
 /**
  * Moves the clients of this node to the other nodes, in batches. The batch size depends on how fast the
- * clients arrive there. After `cancel()`, the next drain needs a new object.
+ * clients reconnect. After `cancel()`, the instance cannot be reused.
  */
 export class Drain {
   readonly #parts: DrainParts;
@@ -78,15 +78,15 @@ export class Drain {
   readonly #batches: DrainBatch[] = [];
   readonly #targets = new Map<string, { sent: number; arrived: number }>();
   /**
-   * The clients that keep their id and have not arrived yet: the id of each client, and the node to which it
-   * was sent.
+   * Redirected clients with stable ids that have not reconnected yet. Maps each connectionId to its target
+   * node.
    */
   readonly #missing = new Map<string, string>();
-  /** The number of clients that have not arrived yet and will get a new id when they arrive. */
+  /** The number of redirected clients without a stable id that have not reconnected yet. */
   #anonymous = 0;
   /**
-   * How many connections each target node had when this node last counted the clients that have arrived. If a
-   * target has more connections now, new clients have arrived there.
+   * Each target node's connection count at the last check. An increase means that clients have connected to
+   * that node since.
    */
   readonly #counted = new Map<string, number>();
   #batchSize: number = BATCH_SIZE_FIRST;
@@ -104,7 +104,7 @@ export class Drain {
     this.#parts = parts;
   }
 
-  /** Ends all waiting, as if the deadline had passed. */
+  /** Skips all remaining waits, as if the deadline had passed. */
   hurry(): void {
     this.#deadline = -Infinity;
   }
@@ -142,7 +142,7 @@ export class Drain {
   async #run(): Promise<DrainReport> {
     const { clock, directory, redirects, statuses, streams } = this.#parts;
     const startedAt = clock.now();
-    // Does not wait for clients that an earlier drain has sent away and that never arrived.
+    // Does not wait for clients that an earlier drain redirected and that never reconnected.
     this.#missing.clear();
     this.#anonymous = 0;
     const unsubscribe = directory.onRouteChange((connectionId) => this.#routeChanged(connectionId));
@@ -183,9 +183,9 @@ export class Drain {
   // --- Batches ---
 
   /**
-   * Returns the next clients to move. Leaves out clients that have a stream or an open request right now.
+   * Returns the next clients to move. Skips clients with an open stream or request.
    * Shortly before the deadline, includes clients with open requests, because some clients always have one.
-   * That leaves time for their last replies.
+   * The margin before the deadline leaves time for their last replies.
    */
   #nextBatch(): LocalConnection[] {
     const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
@@ -258,9 +258,7 @@ export class Drain {
     }
   }
 
-  /**
-   * Checks whether a client that keeps its id has arrived on another node. If so, counts the client as moved.
-   */
+  /** Counts a client with a stable id as moved once it has reconnected to another node. */
   #routeChanged(connectionId: string): void {
     const target = this.#missing.get(connectionId);
     if (target === undefined) return;
@@ -297,8 +295,9 @@ export class Drain {
   }
 
   /**
-   * Waits until no more clients arrive on other nodes. During a shutdown, also waits until its streams have
-   * ended, its SDK clients have sent their last messages, and the messages of all clients are handled.
+   * Waits until the redirected clients have reconnected to other nodes, or progress stalls. During a
+   * shutdown, also waits until this node's streams have ended, its SDK clients have sent their last messages,
+   * and all client messages have been handled.
    */
   async #awaitOthers(): Promise<void> {
     const { clock } = this.#parts;
@@ -326,7 +325,7 @@ export class Drain {
     };
   }
 
-  /** Waits for a condition until `at`, in `Clock.now()` milliseconds, or until the drain is over. */
+  /** Waits until `condition` holds, the drain ends, or `Clock.now()` reaches `at`. */
   async #until(at: number, condition: () => boolean): Promise<void> {
     const { clock } = this.#parts;
     while (!condition() && !this.#isOver && clock.now() < at) await sleep(clock, CHECK_MS);

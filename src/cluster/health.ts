@@ -3,7 +3,10 @@ import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 
-/** How many connections `stale()` checks in one call. This blocks the event loop for about 20 ms. */
+/**
+ * The maximum number of connections checked per `stale()` call. A full batch blocks the event loop for about
+ * 20 ms.
+ */
 const CHECKED_PER_CALL = 16_384;
 
 /** A connection whose registered socket has closed or has been replaced. */
@@ -13,7 +16,7 @@ export interface StaleConnection {
   readonly sink: ConnectionSink | undefined;
 }
 
-/** Finds connections of this node whose socket was closed or replaced without informing the cluster. */
+/** Finds local connections whose socket was closed or replaced without the cluster being notified. */
 export class ConnectionHealth {
   readonly #directory: Pick<Directory, "localConnections">;
   #pass: Iterator<LocalConnection>;

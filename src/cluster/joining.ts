@@ -5,11 +5,11 @@ import { FlotillaError } from "../lib/errors.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import type { DeliverOptions } from "../router/contract.ts";
 
-/** How long a new node looks for the other nodes and their connections. */
+/** The maximum time a new node spends discovering its peers and their connections. */
 const JOIN_MS_MAX = 5_000;
 const POLL_MS = 5;
 
-/** Notices when a new node has met the nodes that were running before it, and knows their connections. */
+/** Detects when a new node has connected to the existing nodes and synced their connections. */
 export class Joining {
   readonly #links: Pick<ClusterLinks, "isDiscovering">;
   readonly #directory: Pick<Directory, "joining" | "synced">;
@@ -33,7 +33,8 @@ export class Joining {
   }
 
   /**
-   * Resolves when this node has met the other nodes, has given up waiting for them, or stops. See `Joined`.
+   * Resolves when this node has synced with the other nodes, has given up waiting for them, or stops. See
+   * `Joined`.
    */
   wait(action: string, { timeoutMs, signal }: DeliverOptions = {}): Promise<number | undefined> {
     if (this.#isDone) return Promise.resolve(timeoutMs);

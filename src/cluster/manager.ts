@@ -44,13 +44,12 @@ import type { RankWeights } from "./rank_targets.ts";
 import { Rebalance } from "./rebalance.ts";
 import { Redirects } from "./redirects.ts";
 
-/** The tags of connections without tags. They share this object to save memory. */
+/** An empty tags object, shared by all untagged connections to save memory. */
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 
 /**
- * The number under which the manager registers with the links. The manager sends no messages: it only needs
- * to learn when sessions with other nodes begin and end. The links notify the manager last, after all other
- * services.
+ * The manager's link port. The manager sends no messages: it only needs to learn when sessions with other
+ * nodes begin and end. The links notify the manager last, after all other services.
  */
 const MANAGER_PORT = 4;
 
@@ -60,7 +59,7 @@ export interface ClusterParts {
   readonly directory: Directory;
   readonly router: ClusterRouter;
   readonly outboxes: Outboxes;
-  /** This node's part in Raft. Undefined on a node that takes no part in it. */
+  /** This node's Raft component. Undefined if the node does not run Raft. */
   readonly raft?: RaftPart | undefined;
   readonly options: ResolvedOptions;
 }
@@ -93,7 +92,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   };
   #provider: ConnectionProvider | undefined;
   readonly #drainParts: DrainParts;
-  /** The drain that is under way. If there is none, the object for the next drain. */
+  /** The drain in progress, or an idle instance ready for the next drain. */
   #drain: Drain;
   readonly #rebalance: Rebalance | undefined;
   #state: "new" | "running" | "leaving" | "stopped" = "new";
@@ -214,9 +213,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Moves the clients to the other nodes, hands the leadership over, and stops. Only the deadline of the
-   * first call applies. A later call with `force`, or aborting the signal of any call, ends the waiting.
-   * Idempotent.
+   * Moves the clients to the other nodes, transfers leadership, and stops. Only the deadline of the
+   * first call applies. A later call with `force`, or aborting the signal of any call, skips the remaining
+   * wait. Idempotent.
    */
   async shutdown(options: DrainOptions = {}): Promise<DrainReport> {
     return await this.#leave(
@@ -240,8 +239,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Takes clients again after `drain()`. A drain that is under way ends, and the remaining clients stay.
-   * Throws `not-running` if the node is not running or is shutting down.
+   * Resumes accepting clients after `drain()`. Cancels any drain in progress; the remaining clients stay
+   * connected. Throws `not-running` if the node is not running or is shutting down.
    */
   undrain(): void {
     this.#checkRunning("end a drain");
@@ -334,9 +333,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Adds a connection of this node to the cluster. Its socket is `sink`, or by default the one that the
-   * connection provider has for `connectionId`. Throws `not-found` if there is no socket, `invalid-option` if
-   * the id, the details or the socket are invalid, and `not-running` after `shutdown()`.
+   * Registers a local connection with the cluster. Its socket is `sink`, or by default the one that the
+   * connection provider returns for `connectionId`. Throws `not-found` if there is no socket,
+   * `invalid-option` if the id, the details or the socket are invalid, and `not-running` after `shutdown()`.
    */
   registerConnection(
     connectionId: string,
@@ -373,8 +372,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Removes a connection of this node from the cluster without closing its socket. If `sink` is given, but
-   * the connection has another socket by now, the connection stays in the cluster.
+   * Unregisters a local connection without closing its socket. If `sink` is given and is no longer the
+   * connection's socket, the connection stays registered.
    */
   unregisterConnection(connectionId: string, sink?: ConnectionSink): void {
     const connection = this.#parts.directory.localConnection(connectionId);
@@ -386,9 +385,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   // --- For `serve()` ---
 
   /**
-   * Returns null while this node takes clients. Otherwise returns the close reason for a client that
-   * connects to `endpoint`. A node takes no clients before `start()` and after the call of `shutdown()`, and
-   * a witness never does. `ownId` is the id that the client brought, or null. For `requestUrl`, see
+   * Returns null while this node accepts clients. Otherwise returns the close reason for a client that
+   * connects to `endpoint`. A node refuses clients before `start()` and once `shutdown()` is called; a
+   * witness always refuses them. `ownId` is the id that the client supplied, or null. For `requestUrl`, see
    * `ConnectionSink`.
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
@@ -427,8 +426,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     // it.
     return frame.then(async (reply) => {
       while (!outbox.sendReply(reply)) {
-        // The outbox is full. Replaces a long reply with a short error, so that waiting replies cannot fill
-        // the memory.
+        // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
+        // exhaust memory.
         reply = withoutData(reply);
         await new Promise<void>((resolve) => outbox.whenWritable(resolve));
       }

@@ -4,14 +4,14 @@ import { asText, asTuple, asWhole } from "../lib/shape.ts";
 import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../link/contract.ts";
 import { checkPublicUrl } from "./options.ts";
 
-/** The number that marks the statuses of nodes on the links. It is not a TCP port. */
+/** The link port (a service id, not a TCP port) for node status frames. */
 export const STATUS_PORT = 3;
 
-/** What a node reports to its peers about itself. */
+/** The status that a node advertises to its peers. */
 export interface NodeStatus {
   /** Where clients reach the node: `ws://host:port`. Null if it serves no clients. */
   readonly publicUrl: string | null;
-  /** If true, the node takes no clients, because it is leaving, a witness or a guest. */
+  /** If true, the node accepts no clients: it is draining, or it is a witness or a guest. */
   readonly draining: boolean;
 }
 
@@ -25,7 +25,7 @@ export class NodeStatuses implements LinkService {
   readonly #links: Pick<Links, "sessions">;
   readonly #peers = new Map<string, NodeStatus>();
   #own: NodeStatus = UNKNOWN;
-  /** Called when a peer begins to take clients, because it has started or has ended its drain. */
+  /** Called when a peer starts accepting clients, because it has started or has ended its drain. */
   onTarget: () => void = () => {};
 
   constructor(links: Pick<Links, "sessions">) {

@@ -56,7 +56,7 @@ export interface ClusterOptions {
   readonly nodeAddress?: string | undefined;
   /**
    * The port at which other nodes reach this node. Default 0: the port on which the node listens for other
-   * nodes. If `serve()` has a `clusterPort`, but you set the port of the clients here, the `clusterPort` is
+   * nodes. If `serve()` has a `clusterPort` and this option is set to the client port, the `clusterPort` is
    * used instead.
    */
   readonly nodePort?: number | undefined;
@@ -106,7 +106,7 @@ export interface ClusterOptions {
   readonly secret?: Secret | undefined;
   /**
    * Where clients reach this node: an origin such as `wss://host`. Default: the URL at which other nodes
-   * reach this node or, if `serve()` has a `clusterPort`, `ws://nodeAddress` with the port of the clients.
+   * reach this node or, if `serve()` has a `clusterPort`, `ws://nodeAddress` with the client port.
    */
   readonly publicUrl?: string | undefined;
   /**
@@ -133,32 +133,31 @@ export interface ClusterOptions {
    */
   readonly peerTimeoutMs?: number | undefined;
   /**
-   * Milliseconds within which each message gets an outcome, unless the call sets its own limit. Default
+   * The delivery timeout for each message, in milliseconds, unless the call sets its own. Default
    * 5,000.
    */
   readonly deliveryTimeoutMs?: number | undefined;
   /**
-   * The length of the longest message to and from clients, in bytes. Default 16 MiB. Messages from clients
+   * The maximum size of a message to or from a client, in bytes. Default 16 MiB. Messages from clients
    * are also limited by `limits.messageBytes` of `serve()`, which is 1 MiB by default.
    */
   readonly messageBytesMax?: number | undefined;
   /** The size of the chunks of a stream: 1 byte to 1 MiB. Each call can set another size. Default 64 KiB. */
   readonly chunkSize?: number | undefined;
-  /** How many bytes of one stream may be in flight; at least 128 KiB. Default 1 MiB. */
+  /** The maximum number of bytes in flight per stream; at least 128 KiB. Default 1 MiB. */
   readonly streamWindowBytes?: number | undefined;
-  /** How many bytes all streams to one client may keep in the memory of this node. Default 32 MiB. */
+  /** The maximum number of bytes that this node buffers across all streams to one client. Default 32 MiB. */
   readonly connectionStreamBytesMax?: number | undefined;
   /**
-   * How much data may wait to be sent to the clients of this node, in bytes, for all clients together and
-   * including the buffers of sockets. Half of the limit is for messages, and half for streams. When the limit
-   * is reached, the node closes the connections and streams of the slowest clients. If no client is slow, it
-   * refuses new clients, messages and streams. Default: a quarter of the memory that the process may use, at
-   * most 1 GiB.
+   * The maximum number of outgoing bytes buffered across all of this node's clients, including socket
+   * buffers. Half of the limit is for messages, and half for streams. When the limit is reached, the node
+   * closes the connections and streams of the slowest clients. If no client is slow, the node refuses new
+   * clients, messages and streams. Default: a quarter of the memory that the process may use, at most 1 GiB.
    */
   readonly clientBytesMax?: number | undefined;
   /**
-   * How many bytes of messages may wait for one client. Default 1 MiB. Messages that are sent in one turn of
-   * the event loop may exceed the limit, up to 16 MiB.
+   * The maximum number of message bytes queued for one client. Default 1 MiB. Messages that are sent in one
+   * turn of the event loop may exceed the limit, up to 16 MiB.
    */
   readonly outboxBytesMax?: number | undefined;
   /**
@@ -181,8 +180,8 @@ export interface ClusterOptions {
   readonly clockSkewMaxMs?: number | undefined;
   /**
    * Whether this node moves some of its clients to other nodes after a node has started or has ended its
-   * drain. It does so only while it has clearly more clients than the average. It moves at most 100 clients a
-   * second, and each client at most once after each of these events. Default false.
+   * drain. This node does so only while it has significantly more clients than the average. It moves at most
+   * 100 clients a second, and each client at most once per rebalancing. Default false.
    */
   readonly rebalance?: boolean | undefined;
   /**
@@ -191,9 +190,9 @@ export interface ClusterOptions {
    * has options.
    */
   readonly channels?: Readonly<Record<string, ChannelOptions>> | undefined;
-  /** The most channels to which one connection can be subscribed. Default 1,000. */
+  /** The maximum number of channel subscriptions per connection. Default 1,000. */
   readonly connectionChannelsMax?: number | undefined;
-  /** Whether this node takes part in electing a leader and has the replicated state. Default true. */
+  /** Whether this node takes part in leader elections and holds the replicated state. Default true. */
   readonly raft?: boolean | undefined;
   /**
    * Whether this node is a guest, which connects to all nodes, sends messages to the clients of the cluster,
@@ -218,8 +217,8 @@ export interface ClusterOptions {
    */
   readonly heartbeatMs?: number | undefined;
   /**
-   * Milliseconds after which an unanswered change of the replicated state rejects with `timeout`. Default
-   * 5,000.
+   * Milliseconds a proposed change to the replicated state may take before the call rejects with `timeout`.
+   * Default 5,000.
    */
   readonly proposalTimeoutMs?: number | undefined;
   /**
@@ -234,7 +233,7 @@ export interface ClusterOptions {
    */
   readonly witness?: string | undefined;
   /**
-   * Gets the log messages of this node. Default: warnings and errors go to the console. With `silentLogger`,
+   * Receives this node's log messages. Default: warnings and errors go to the console. With `silentLogger`,
    * nothing is logged.
    */
   readonly logger?: Logger | undefined;
@@ -304,11 +303,12 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
 };
 
 /**
- * How many bytes a frame may have in addition to its message. Most of these bytes are the handles of the
- * receivers.
+ * The frame overhead allowed on top of the message size, in bytes. Mostly used for the recipients' handles.
  */
 const FRAME_HEADROOM_BYTES = 1_048_576;
-/** The longest message that frames and the WebSockets of all runtimes support. */
+/**
+ * The upper bound of `messageBytesMax`: a size that both link frames and every runtime's WebSocket support.
+ */
 const MESSAGE_BYTES_LIMIT = 1_073_741_824;
 
 const BYTES_MAX = Number.MAX_SAFE_INTEGER;
@@ -473,7 +473,8 @@ function isHost(value: unknown): boolean {
 }
 
 function isSocketOrigin(value: unknown): boolean {
-  // Refuses line breaks and blanks. URL parsers ignore some of them, but peers get this text unchanged.
+  // Rejects whitespace and control characters. URL parsers strip some of them, but peers receive the raw
+  // string.
   if (typeof value !== "string" || /[\s\p{Cc}]/u.test(value) || !URL.canParse(value)) return false;
   if (utf8Length(value) > PUBLIC_URL_BYTES_MAX) return false;
   const { protocol, username, password, pathname, search, hash } = new URL(value);

@@ -6,7 +6,7 @@ import type { ClusterView, NodeView } from "./contract.ts";
 import type { NodeStatus, NodeStatuses } from "./node_status.ts";
 import { rankTargets, type RankWeights } from "./rank_targets.ts";
 
-/** What a node without Raft reports about Raft. */
+/** The Raft status reported by a node that does not run Raft. */
 export const NO_RAFT: RaftView = Object.freeze({
   role: null,
   leaderId: null,

@@ -1,4 +1,4 @@
-/** A node that clients could be sent to, and what is known about it. */
+/** A candidate node for receiving clients, with the metrics used to rank it. */
 export interface TargetCandidate {
   readonly nodeId: string;
   readonly status: "up" | "suspect" | "down";
@@ -11,7 +11,7 @@ export interface TargetCandidate {
   readonly latencyMs: number | null;
 }
 
-/** How many points each criterion can cost a node. */
+/** The maximum score penalty for each ranking criterion. */
 export interface RankWeights {
   /**
    * The node with the most connections loses this many points. A node without connections loses none. Default

@@ -19,8 +19,8 @@ const SURPLUS_MIN = 5;
 const STEP_SHARE = 1 / 60;
 const STEP_CLIENTS_MAX = 100;
 /**
- * How many clients one step considers at most. This is more than one step moves, because some clients cannot
- * be redirected.
+ * The maximum number of clients examined per step. Higher than `STEP_CLIENTS_MAX`, because some clients
+ * cannot be redirected.
  */
 const STEP_CONSIDERED_MAX = 10_000;
 
@@ -35,7 +35,7 @@ export interface RebalanceParts
  * to clients: that node has just started, or has stopped draining.
  *
  * A rebalancing considers only the clients that were connected when it began, and each of them once. So no
- * client is moved in circles, even if a load balancer always sends it back to this node.
+ * client is redirected in a loop, even if a load balancer always sends it back to this node.
  */
 export class Rebalance {
   readonly #parts: RebalanceParts;

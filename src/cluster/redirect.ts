@@ -4,13 +4,13 @@ import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 
 /**
- * The close reason for a redirect if the URL cannot be part of the reason. The client should then reconnect
+ * The close reason used when the redirect URL cannot be included. The client should then reconnect
  * to a URL that it already knows.
  */
 const RECONNECT = '{"reconnect":true}';
 
 /**
- * Returns the URL that a client has to follow: the target's origin and the client's endpoint. If the client
+ * Returns a client's redirect URL: the target's origin and the client's endpoint. If the client
  * has its own id, the URL contains it as `?id=`.
  */
 export function redirectUrl(publicUrl: string, endpoint: string, ownId: string | null): string {

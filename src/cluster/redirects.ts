@@ -11,7 +11,7 @@ import { closeReason, isRedirect, redirectUrl } from "./redirect.ts";
 
 /**
  * How long an SDK client may take to close its socket after it was sent a goodbye, the frame that tells it to
- * connect to another node. The wait is repeated if the client's messages are still arriving, or if a request
+ * connect to another node. The timeout restarts if the client's messages are still arriving, or if a request
  * still awaits its reply.
  */
 const DEPART_MS_MAX = 5_000;

@@ -4,9 +4,9 @@ import { memoryBytes } from "../lib/memory.ts";
 
 export interface ClientMemoryOptions {
   /**
-   * How much data may wait to be sent to the clients of a node, in bytes, for all clients together and
-   * including the buffers of sockets. Half of the limit is for messages, and half for streams. Default: a
-   * quarter of the memory that the process may use, at most 1 GiB.
+   * The maximum number of outgoing bytes buffered across all of a node's clients, including socket buffers.
+   * Half of the limit is for messages, and half for streams. Default: a quarter of the memory that the
+   * process may use, at most 1 GiB.
    */
   readonly clientBytesMax: number;
 }
@@ -25,14 +25,14 @@ export const SLOW_MS = 1_000;
 const CLIENT_SHARE = 8;
 
 /**
- * A consumer that holds less than 1/16,384 of the memory is not tracked, because freeing so little would not
- * help.
+ * A consumer that holds less than 1/16,384 of the memory budget is not tracked, because freeing so little
+ * would not help.
  */
 const SPARED_SHARE = 16_384;
 
-/** An outbox or a stream, which holds memory until its client has taken the data. */
+/** An outbox or a stream. Either holds memory until its client has read the data. */
 export interface Consumer {
-  /** Called when other clients need the memory. Must give back all memory of this consumer at once. */
+  /** Called when other clients need the memory. Must release all of this consumer's memory immediately. */
   makeRoom(): void;
 }
 
@@ -42,14 +42,13 @@ export interface Consumer {
  */
 interface Round {
   readonly since: number;
-  /** The round ends when the client has taken this many bytes since the consumer was created. */
+  /** The round ends when the consumer's cumulative `takenBytes` reaches this value. */
   readonly until: number;
 }
 
 /**
- * Limits how much data may wait for the clients of this node, for all clients together. When the limit is
- * reached, slow consumers must free their memory, the slowest one first. New data are refused only if no
- * consumer is slow.
+ * Limits the outgoing data buffered across all of this node's clients. When the limit is reached, slow
+ * consumers must free their memory, the slowest one first. New data are refused only if no consumer is slow.
  */
 export class ClientMemory extends ByteBudget {
   /**
@@ -89,9 +88,9 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Must be called when data begin to wait in a consumer, and when its client has taken data. `sentBytes`
+   * Must be called when a consumer starts buffering data, and when its client has read data. `sentBytes`
    * and `takenBytes` are totals since the consumer was created. Returns the value of `takenBytes` at which
-   * this method must be called again, or 0 if no data are waiting.
+   * this method must be called again, or 0 if nothing is buffered.
    */
   progressed(consumer: Consumer, takenBytes: number, sentBytes: number): number {
     const round = this.#rounds.get(consumer);

@@ -1,7 +1,7 @@
 import type { Outbox } from "./outbox.ts";
 import type { ConnectionDetails } from "./sink.ts";
 
-/** What this node knows about a connection while the connection is registered here. */
+/** The state of a connection that is registered on this node. */
 export interface LocalConnection {
   readonly connectionId: string;
   /** A number below 2^47 that identifies the connection in frames. Never reused while this node runs. */
@@ -10,7 +10,7 @@ export interface LocalConnection {
   readonly outbox: Outbox;
   /**
    * Whether the socket came from the connection provider. If so, the health check asks the provider whether
-   * the connection has another socket now.
+   * the socket has been replaced.
    */
   readonly provided: boolean;
 }

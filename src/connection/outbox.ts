@@ -13,7 +13,7 @@ export type SendOutcome =
   | "delivered"
   /** The socket was closed before it had passed the whole message to the kernel. */
   | "closed"
-  /** The queue or the memory for all clients was full. The message was not accepted. */
+  /** The message was rejected because the queue or the memory budget shared by all clients was full. */
   | "backpressure"
   /** The deadline passed while the message was still in the queue. The message was not sent. */
   | "timeout";
@@ -28,8 +28,8 @@ export type SlowConsumerPolicy = "close" | "drop" | "wait";
 
 export interface OutboxOptions {
   /**
-   * How many bytes may wait for one client, including those in the socket's buffer. Default 1 MiB. Messages
-   * sent in one turn of the event loop may exceed the limit, up to 16 MiB: see `Outbox.full`.
+   * The maximum number of bytes queued for one client, including those in the socket's buffer. Default 1 MiB.
+   * Messages sent in one turn of the event loop may exceed the limit, up to 16 MiB: see `Outbox.full`.
    */
   readonly outboxBytesMax: number;
   /**
@@ -37,7 +37,7 @@ export interface OutboxOptions {
    * they can expire. Default 256 KiB.
    */
   readonly sinkBytesMax: number;
-  /** What happens to new messages when the client reads too slowly. Default `close`. */
+  /** The policy for new messages when the client reads too slowly. Default `close`. */
   readonly slowConsumer: SlowConsumerPolicy;
 }
 
@@ -47,13 +47,11 @@ export const OUTBOX_DEFAULTS: OutboxOptions = {
   slowConsumer: "close",
 };
 
-/**
- * This many bytes are added to the length of each queued message, so that the number of empty messages is
- * limited too.
- */
+/** A fixed overhead counted for each queued message, so that empty messages also count towards the limit. */
 const MESSAGE_OVERHEAD_BYTES = 64;
 /**
- * How many bytes may be queued in one turn of the event loop. One message of the default maximum length fits.
+ * The maximum number of bytes queued in one event loop turn: enough for one message of the default maximum
+ * size.
  */
 const BURST_BYTES_MAX = MESSAGE_BYTES_MAX_DEFAULT;
 
@@ -119,14 +117,14 @@ interface Burst {
 export class Outbox implements Consumer {
   readonly options: OutboxOptions;
   readonly sink: ConnectionSink;
-  /** How many requests from or to the client have no reply yet. A leaving node waits for them. */
+  /** The number of unanswered requests to or from the client. A draining node waits for their replies. */
   openRequests = 0;
   readonly #clock: Pick<Clock, "now" | "timer">;
   readonly #counters: OutboxCounters;
   readonly #memory: ClientMemory;
   /** Messages with bytes in the socket's buffer, oldest first. */
   #handed = NOTHING_QUEUED;
-  /** Messages that the socket does not have yet, oldest first. */
+  /** Messages not yet handed to the socket, oldest first. */
   #queue = NOTHING_QUEUED;
   #handedBytes = 0;
   #queuedBytes = 0;
@@ -143,7 +141,7 @@ export class Outbox implements Consumer {
   #roundEnd = 0;
   /** The weight of all messages in both queues: how many of their bytes count towards `outboxBytesMax`. */
   #weight = 0;
-  /** The weight of all messages that this outbox has ever accepted. */
+  /** The cumulative weight of all messages that this outbox has ever accepted. */
   #acceptedWeight = 0;
   /**
    * The latest burst (the messages of one turn of the event loop). Recorded only while at least half of
@@ -197,11 +195,11 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Whether the client is too slow to get another message: at least `outboxBytesMax` bytes wait for it.
-   * Messages of the current turn of the event loop are left out of this total, since Node and Deno report
-   * them as buffered until the next turn, however fast the client reads. One burst that reaches the limit by
-   * itself, such as a single long message, is left out too. The outbox is also full once the current turn has
-   * queued `BURST_BYTES_MAX` bytes.
+   * Whether the client is too slow to accept another message: at least `outboxBytesMax` bytes are queued for
+   * it. The total excludes messages sent in the current event loop turn, since Node and Deno report them as
+   * buffered until the next turn, however fast the client reads. One burst that reaches the limit by itself,
+   * such as a single long message, is also excluded. The outbox is also full once the current turn has queued
+   * `BURST_BYTES_MAX` bytes.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
@@ -248,8 +246,7 @@ export class Outbox implements Consumer {
     this.#totalHeldBytes += heldBytes;
     if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
     if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst();
-    // On Deno, reading `bufferedBytes` would take a tenth of the time of each delivery, so it is read only if
-    // necessary.
+    // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     if (room && this.#queue.size === 0) return this.#hand(entry);
     entry.expiresAt = this.#clock.now() + remainingMs;
@@ -259,8 +256,8 @@ export class Outbox implements Consumer {
 
   /**
    * Sends the reply to a request of an SDK client. Also works after `finish()`, because the client then still
-   * waits for its last replies. Returns false if too much is waiting for the client. The caller must then
-   * send the reply again when `whenWritable()` calls its listener.
+   * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
+   * must then retry when `whenWritable()` calls its listener.
    */
   sendReply(frame: Bytes): boolean {
     let isRefused = false;
@@ -355,7 +352,7 @@ export class Outbox implements Consumer {
     this.#tellClosed();
   }
 
-  /** Breaks the connection, because only that frees the memory of the socket's buffer. */
+  /** Terminates the connection, which is the only way to free the socket's buffer. */
   makeRoom(): void {
     if (this.open) this.#counters.slowConsumers++;
     const { sink } = this;
@@ -517,7 +514,7 @@ export class Outbox implements Consumer {
   }
 }
 
-/** Closes a sink and ignores what it throws. */
+/** Closes a sink and ignores any error it throws. */
 export function closeSink(sink: ConnectionSink, code: number, reason: string): void {
   ignoringErrors(() => sink.close(code, reason));
 }

@@ -50,8 +50,8 @@ export class Outboxes {
   }
 
   /**
-   * Must be called when a socket has closed. If its outbox was replaced, gives the remaining messages of that
-   * outbox their outcome.
+   * Must be called when a socket has closed. If its outbox was replaced, reports the outcomes of that
+   * outbox's remaining messages.
    */
   socketClosed(sink: ConnectionSink): void {
     this.#replaced.get(sink)?.closed();

@@ -28,10 +28,7 @@ export class DefaultConnectionProvider implements ConnectionProvider {
   readonly #logger: Logger;
   readonly #closed: ((connectionId: string, sink: ConnectionSink) => void) | undefined;
 
-  /**
-   * For each added socket, `closed` is called once, when that socket closes. This is also true for a socket
-   * that another one has replaced.
-   */
+  /** `closed` is called once for each added socket when it closes, even if the socket has been replaced. */
   constructor(
     clock: Clock,
     options: { closed?: (connectionId: string, sink: ConnectionSink) => void; logger?: Logger } = {},
@@ -104,8 +101,8 @@ class WebSocketSink implements ConnectionSink {
 }
 
 /**
- * Hides the messages and the `binaryType` of a socket from `wrapWebSocket()`, since they belong to the
- * application.
+ * Hides a socket's message events and `binaryType` from `wrapWebSocket()`, because the application manages
+ * both.
  */
 class WithoutMessages implements StandardWebSocket {
   binaryType = "arraybuffer";

@@ -27,7 +27,7 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    */
   readonly isPaused?: boolean | undefined;
   /**
-   * The URL of the client's request, if a redirect has to repeat the query of that URL. The URL may contain a
+   * The URL of the client's request, if a redirect must preserve its query string. The URL may contain a
    * credential, so only this client may see it. Undefined for SDK clients, which add their query themselves.
    */
   readonly requestUrl?: string | undefined;
@@ -49,7 +49,7 @@ export interface ConnectionDetails {
   readonly connectedAt: number;
   /** The user to whom the connection belongs, as `authenticate` returned it. Null if there is none. */
   readonly userId: string | null;
-  /** Whether the client chose its connectionId (`?id=`). If so, a redirect repeats the id. */
+  /** Whether the client chose its connectionId (`?id=`). If so, a redirect URL includes the id. */
   readonly ownId: boolean;
   /** Names and values that the application has set for the connection. */
   readonly tags: Readonly<Record<string, string>>;

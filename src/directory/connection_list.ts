@@ -60,7 +60,7 @@ export class ConnectionList {
     const found: (ListedConnection & { readonly nodeId: string })[] = [];
     for (const nodeId of nodeIds) {
       let place = nodeId === start.nodeId ? start.handle : 0;
-      // Collects one connection more than the page can have, to find out whether there is another page.
+      // Fetches one connection beyond the page limit to detect whether there is a next page.
       for (let isEnd = false; !isEnd && found.length <= limit;) {
         const query = { ...filter, after: place, limit: limit + 1 - found.length };
         const listing = await this.#ask(sessions.get(nodeId), query);
@@ -118,7 +118,7 @@ export class ConnectionList {
   }
 
   /**
-   * Lists this node's own connections. Ends the list early when its ids and details have `charsMax`
+   * Lists this node's own connections. Stops early once the listed ids and details total `charsMax`
    * characters.
    */
   #ownConnections({ after, limit, prefix, tags }: ListQuery, charsMax: number): Listing {
@@ -154,7 +154,7 @@ function check(options: ListOptions): void {
   if (problem !== undefined) throw new FlotillaError("invalid-option", `cannot list connections: ${problem}`);
 }
 
-/** Parses the value `next` of a page: `handle@nodeId`. Returns undefined for anything else. */
+/** Parses a page's `next` cursor: `handle@nodeId`. Returns undefined for anything else. */
 function placeOf(next: string): { readonly handle: number; readonly nodeId: string } | undefined {
   const [, handle, nodeId] = /^(\d{1,15})@(.+)$/s.exec(next) ?? [];
   return handle === undefined || nodeId === undefined ? undefined : { handle: Number(handle), nodeId };

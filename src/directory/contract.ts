@@ -1,4 +1,4 @@
-/** The types and constants of the directory that other folders use. */
+/** The connection directory's types and constants, for use by other modules. */
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -8,15 +8,15 @@ import type { Links } from "../link/contract.ts";
 import type { ReplicationStats } from "../replica/stats.ts";
 import type { DirectoryOptions } from "./options.ts";
 
-/** The number that marks the directory's messages on the links. It is not a TCP port. */
+/** The link port (a service id, not a TCP port) for directory frames. */
 export const DIRECTORY_PORT = 1;
 
-/** Which node has a connection, as far as this node knows. */
+/** The owner of a connection, according to this node's directory. */
 export interface Route {
   readonly nodeId: string;
   /**
-   * A number below 2^47 that identifies the connection in frames to its owner. The owner never uses the
-   * number for another connection in the same run.
+   * A number below 2^47 that identifies the connection in frames to its owner. The owner does not reuse a
+   * handle unless it restarts.
    */
   readonly handle: number;
   /**
@@ -24,7 +24,7 @@ export interface Route {
    * the later claim wins.
    */
   readonly stamp: number;
-  /** Whether this node has the connection. */
+  /** Whether this node owns the connection. */
   readonly local: boolean;
 }
 
@@ -34,9 +34,9 @@ export interface Description {
   readonly details: ConnectionDetails;
 }
 
-/** Which connections to list. */
+/** Filters and pagination for listing connections. */
 export interface ListOptions {
-  /** How many connections a page has at most; 1 to 10,000. */
+  /** The maximum number of connections per page; 1 to 10,000. */
   readonly limit: number;
   /** The `next` value of the previous page. Omit it to get the first page. */
   readonly after?: string | undefined;
@@ -48,7 +48,7 @@ export interface ListOptions {
   readonly tags?: Readonly<Record<string, string>> | undefined;
 }
 
-/** A connection, its details, and the node that has it. */
+/** A connection, its details, and the node that owns it. */
 export interface ConnectionInfo extends ConnectionDetails {
   readonly connectionId: string;
   readonly nodeId: string;
@@ -78,10 +78,10 @@ export interface DirectoryContext {
 export interface DirectoryStats extends ReplicationStats {
   questionsAsked: number;
   /**
-   * How many times this node has reported a connection as not found without asking the peers, because
-   * `QUESTIONS_MAX` questions were already in flight.
+   * The number of lookups that returned "not found" without querying the peers, because `QUESTIONS_MAX`
+   * queries were already in flight.
    */
   questionsRefused: number;
-  /** How many connections this node has lost to later claims of other nodes. */
+  /** The number of local connections superseded by newer claims from other nodes. */
   lost: number;
 }

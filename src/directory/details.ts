@@ -11,8 +11,8 @@ import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { ENDPOINT_CHARS_MAX, REMOTE_ADDRESS_CHARS_MAX, TAGS_CHARS_MAX } from "./options.ts";
 
 /**
- * The most bytes that encoded details can take. A character takes at most 3 bytes, and each tag takes at most
- * 6 bytes besides its characters.
+ * The maximum size of encoded connection details: up to 3 bytes per character, plus up to 6 bytes of overhead
+ * per tag.
  */
 export const DETAILS_BYTES_MAX: number = 9 *
   (ENDPOINT_CHARS_MAX + REMOTE_ADDRESS_CHARS_MAX + CONNECTION_ID_BYTES_MAX + TAGS_CHARS_MAX);
@@ -24,7 +24,7 @@ export function checkDetails(connectionId: string, details: ConnectionDetails): 
   throw new FlotillaError("invalid-option", `cannot register connection ${shown(connectionId)}: ${problem}`);
 }
 
-/** Returns about how many characters the details have. */
+/** Returns the approximate length of a connection's details, in characters. */
 export function charsOf({ endpoint, remoteAddress, tags }: ConnectionDetails): number {
   let chars = endpoint.length + (remoteAddress?.length ?? 0);
   for (const name in tags) chars += name.length + (tags[name]?.length ?? 0);

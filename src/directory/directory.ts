@@ -32,7 +32,7 @@ import { OwnConnections } from "./own_connections.ts";
 import { Resolver } from "./resolver.ts";
 import { decodeFrame } from "./wire.ts";
 
-/** Stores which node has which connection. */
+/** Maps each connection to the node that owns it. */
 export class Directory implements LinkService {
   readonly #logger: Logger;
   readonly #options: DirectoryOptions;
@@ -99,8 +99,8 @@ export class Directory implements LinkService {
   }
 
   /**
-   * Whether this node is still connecting to its peers after its start. While this is true, `resolve()` waits
-   * for the route of an unknown connection, even if no connected peer has the connection. Default false.
+   * Whether this node is still connecting to its peers after startup. While this is true, `resolve()` waits
+   * for the route of an unknown connection, even if no connected peer owns the connection. Default false.
    */
   get joining(): boolean {
     return this.#resolver.joining;
@@ -121,7 +121,7 @@ export class Directory implements LinkService {
   // --- This node's own connections ---
 
   /**
-   * Claims `connectionId` for this node and tells all peers. The new claim wins against earlier claims of
+   * Claims `connectionId` for this node and tells all peers. The new claim supersedes earlier claims by
    * other nodes. If this node already has a connection with that id, the directory forgets the old
    * connection, and the caller must close the old socket.
    *
@@ -160,14 +160,14 @@ export class Directory implements LinkService {
     return this.#own.connections();
   }
 
-  /** The handle of this node's latest connection, or 0 before the first. */
+  /** The handle of this node's most recently registered connection, or 0 if none has been registered. */
   get lastHandle(): number {
     return this.#own.lastHandle;
   }
 
   // --- Connections of all nodes ---
 
-  /** Returns the route to a connection, or undefined if this node does not know which node has it. */
+  /** Returns the route to a connection, or undefined if this node does not know its owner. */
   lookup(connectionId: string): Route | undefined {
     return this.#resolver.lookup(connectionId);
   }
@@ -183,7 +183,7 @@ export class Directory implements LinkService {
 
   /**
    * Resolves with the owner of a connection and the connection's details, which this node requests from the
-   * owner. Resolves with undefined if no node has the connection. The owner may take `timeoutMs` to answer
+   * owner. Resolves with undefined if no node owns the connection. The owner must answer within `timeoutMs`
    * (default: `askTimeoutMs`). May reject with `timeout`, `node-lost`, `aborted` or `backpressure`.
    */
   describe(
@@ -213,7 +213,8 @@ export class Directory implements LinkService {
   }
 
   /**
-   * How many connections all nodes have. If two nodes claim the same connectionId, both claims are counted.
+   * The total number of connections in the cluster. If two nodes claim the same connectionId, both claims are
+   * counted.
    */
   get total(): number {
     const { table, self } = this.#claims;
@@ -288,7 +289,7 @@ export class Directory implements LinkService {
     this.#list.down(session);
   }
 
-  /** Handles a frame of a peer. Throws `malformed` if the frame is invalid. */
+  /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
   frame(session: Session, lane: Lane, payload: Uint8Array<ArrayBuffer>): void {
     if (lane !== CONTROL) {
       const from = shown(session.nodeId);

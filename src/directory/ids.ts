@@ -1,7 +1,7 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 
-/** Throws `invalid-option` unless `id` can be a connectionId. */
+/** Throws `invalid-option` unless `id` is a valid connectionId. */
 export function checkConnectionId(id: string): void {
   if (isConnectionId(id)) return;
   throw new FlotillaError(

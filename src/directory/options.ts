@@ -11,13 +11,13 @@ export interface DirectoryOptions {
    * How far the clock of a peer may be ahead of this node's clock, in milliseconds. If the stamp of a peer's
    * claim is further ahead, this node does not advance its own stamps to it.
    *
-   * The default is a day, because a clock is wrong by some hours if somebody has set it to the local time
-   * instead of UTC. Stamps only order the claims, so stamps that are ahead of the real time do no harm.
+   * The default is a day, because a clock set to local time instead of UTC is off by hours. Stamps only order
+   * the claims, so stamps that are ahead of the real time do no harm.
    */
   readonly clockSkewMaxMs: number;
-  /** How many milliseconds this node waits for the peers' answers to a question. */
+  /** The timeout for directory queries to peers, in milliseconds. */
   readonly askTimeoutMs: number;
-  /** How long this node caches the result that no node has a given connection, in milliseconds. */
+  /** How long this node caches the result that no node owns a given connection, in milliseconds. */
   readonly nobodyTtlMs: number;
 }
 
@@ -30,20 +30,20 @@ export const DIRECTORY_DEFAULTS: DirectoryOptions = {
 };
 
 /**
- * The limit for questions in flight about unknown connections. Also the limit, for each peer, for requests in
- * flight for details and for listings.
+ * The maximum number of in-flight queries for unknown connections. The same limit applies per peer to detail
+ * requests and, separately, to list requests.
  */
 export const QUESTIONS_MAX = 10_000;
-/** How many connectionIds this node caches as "not found on any node". */
+/** The maximum number of connectionIds in the "not found" cache. */
 export const NOBODY_IDS_MAX = 10_000;
 /**
- * The most characters that the names and values of all tags of a connection may have together. Each tag adds
- * one more to the count.
+ * The maximum combined length of a connection's tag names and values, in characters. Each tag counts as one
+ * extra character.
  */
 export const TAGS_CHARS_MAX = 8_192;
-/** The most characters that a connection's endpoint may have. */
+/** The maximum length of a connection's endpoint, in characters. */
 export const ENDPOINT_CHARS_MAX = 2_048;
-/** The most characters that a connection's remote address may have. */
+/** The maximum length of a connection's remote address, in characters. */
 export const REMOTE_ADDRESS_CHARS_MAX = 256;
-/** How many connections one call of `Directory.list` can return. */
+/** The maximum page size of `Directory.list`. */
 export const PAGE_CONNECTIONS_MAX = 10_000;

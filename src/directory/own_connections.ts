@@ -12,7 +12,7 @@ import { checkConnectionId } from "./ids.ts";
  */
 export class OwnConnections {
   readonly #claims: Claims;
-  /** Called when a connection has been removed because a later claim of another node has won. */
+  /** Called after a local connection is removed because another node made a newer claim on its id. */
   readonly #lost: (connection: LocalConnection) => void;
   /**
    * The connections by handle, in the order of registration. To find a connection by its id, look up its
@@ -31,7 +31,7 @@ export class OwnConnections {
     });
   }
 
-  /** The handle of the latest connection, or 0 before the first. */
+  /** The handle of the most recently registered connection, or 0 if none has been registered. */
   get lastHandle(): number {
     return this.#lastHandle;
   }
@@ -88,7 +88,7 @@ export class OwnConnections {
     return true;
   }
 
-  /** Removes this node's connection with the given id if a later claim of another node has won. */
+  /** Removes the local connection with this id if another node has made a newer claim on the id. */
   #concede(connectionId: string): void {
     const connection = this.get(connectionId);
     if (connection === undefined) return;

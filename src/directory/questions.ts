@@ -33,10 +33,7 @@ export class Questions {
   readonly #deadlines: Deadlines<Question>;
   readonly #byId = new Map<string, Question>();
   readonly #byNumber = new Map<number, Question>();
-  /**
-   * The ids of connections that no node had, oldest first. The value is the `Clock.now()` time at which the
-   * id is forgotten.
-   */
+  /** The "not found" cache: maps each connectionId to its `Clock.now()` expiry time, oldest first. */
   readonly #nobody = new Map<string, number>();
   #lastNumber = 0;
   #isJoining = false;
@@ -105,7 +102,7 @@ export class Questions {
     if (question !== undefined) this.#without(question, peer);
   }
 
-  /** True if there are no questions and no remembered ids. Calls of `known()` then do nothing. */
+  /** True if no queries are pending and the "not found" cache is empty. `known()` is then a no-op. */
   get idle(): boolean {
     return this.#byId.size === 0 && this.#nobody.size === 0;
   }
@@ -122,7 +119,7 @@ export class Questions {
 
   /**
    * Must be called when a new peer is up. The peer may have connections that were not found before, so this
-   * clears the "not found" cache and sends the peer all open questions.
+   * clears the "not found" cache and sends the peer all pending queries.
    */
   peerCame(peer: Session, send: SendQuestion): void {
     this.#nobody.clear();
@@ -136,7 +133,7 @@ export class Questions {
     for (const question of [...this.#byNumber.values()]) this.#without(question, peer);
   }
 
-  /** Ends all questions, so that all pending calls of `ask` resolve. */
+  /** Cancels all queries, which resolves every pending `ask` call. */
   stop(): void {
     this.#isJoining = false;
     for (const question of [...this.#byNumber.values()]) this.#end(question);

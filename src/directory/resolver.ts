@@ -14,8 +14,8 @@ import { Questions } from "./questions.ts";
 import { type DirectoryFrame, encodeFrame } from "./wire.ts";
 
 /**
- * Looks connections up. Asks peers for what the table does not contain: which node has an unknown connection, and the details of a
- * connection, which only its owner stores.
+ * Looks up connections. Queries peers for data missing from the local table: the owner of an unknown
+ * connection, and connection details, which only the owner stores.
  */
 export class Resolver {
   readonly #options: DirectoryOptions;
@@ -92,8 +92,8 @@ export class Resolver {
     let denied = 0;
     for (;;) {
       const route = await this.resolve(connectionId, signal);
-      // If the owner has answered that the connection is gone, asks again only if the id has been registered
-      // again since. Without this condition, the loop might never end.
+      // After the owner reports the connection gone, retries only if the id has since been re-registered.
+      // Otherwise the loop might never end.
       if (route === undefined || route.stamp <= denied) return undefined;
       const { nodeId } = route;
       const own = route.local ? this.#own.get(connectionId) : undefined;
@@ -117,8 +117,7 @@ export class Resolver {
   /** Answers a peer's question, or applies a peer's answer. */
   apply(session: Session, frame: DirectoryFrame): void {
     if (frame.kind === "ask") {
-      // The peer adds the claim in the answer to its table, so all earlier changes to the table must be sent
-      // first.
+      // Flushes earlier changes first, because the answer carries a claim that the peer adds to its table.
       this.#replication.flush();
       const route = this.lookup(frame.id);
       const claim = route?.local ? { handle: route.handle, stamp: route.stamp } : undefined;
@@ -151,7 +150,7 @@ export class Resolver {
     this.#requests.stop();
   }
 
-  /** Returns the session with the peer that has the connection. */
+  /** Returns the session with the peer that owns the connection. */
   #ownerSession(connectionId: string): Session | undefined {
     const { table } = this.#claims;
     const winner = table.winner(connectionId);

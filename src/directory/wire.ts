@@ -1,6 +1,7 @@
 /**
- * The questions of the directory and their answers, on the control lane. Decoding throws `malformed` for invalid
- * frames. The first bytes below 16 belong to the frames that replicate the directory (`src/replica/wire.ts`).
+ * The wire format of directory queries and their answers, sent on the control lane. Decoding throws
+ * `malformed` for invalid frames. The first byte is the frame type. Types below 16 are reserved for
+ * replication (`src/replica/wire.ts`).
  *
  * | byte | frame | fields |
  * | --- | --- | --- |
@@ -9,7 +10,7 @@
  * | 18 | describe | question, connectionId |
  * | 19 | description | question, 0; or question, 1, details |
  * | 20 | list | question, after, limit, prefix, then names and values of tags up to the end of the frame |
- * | 21 | listing | question, 1 if it is the end, else 0, then (id, handle, details) up to the end of the frame |
+ * | 21 | listing | question, isEnd (1 or 0), then (id, handle, details) up to the end of the frame |
  */
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -40,7 +41,7 @@ export type DirectoryFrame =
     readonly connections: readonly ListedConnection[];
   };
 
-/** Which of its own connections a node is asked to list. */
+/** The filters and pagination of a request to list one node's connections. */
 export interface ListQuery {
   /** Lists only connections with a higher handle. */
   readonly after: number;
@@ -64,7 +65,8 @@ const LIST = 20;
 const LISTING = 21;
 
 /**
- * The maximum length, in bytes, of each text in a `list` frame: the prefix, and the names and values of tags.
+ * The maximum length, in bytes, of each string in a `list` frame: the prefix, and the names and values of
+ * tags.
  */
 const FILTER_BYTES_MAX = 3 * TAGS_CHARS_MAX;
 

@@ -1,6 +1,6 @@
 import { jittered, type Random } from "./random.ts";
 
-/** Exponential backoff: the pause before each retry doubles from `firstMs` up to `longestMs`, with jitter. */
+/** Exponential backoff: the delay before each retry doubles from `firstMs` up to `longestMs`, with jitter. */
 export class Backoff {
   readonly #random: Random;
   readonly #firstMs: number;
@@ -21,7 +21,7 @@ export class Backoff {
     return pauseMs;
   }
 
-  /** Makes the next pause `firstMs` again. Call this when an attempt has succeeded. */
+  /** Resets the delay to `firstMs`. Call this after a successful attempt. */
   reset(): void {
     this.#nextMs = this.#firstMs;
   }

@@ -1,16 +1,16 @@
 import type { Clock } from "./clock.ts";
 import { type LogFields, type Logger, silentLogger } from "./logger.ts";
 
-/** How many lines with the same message are logged in one period. */
+/** The maximum number of lines with the same message logged per period. */
 const LINES_MAX = 10;
 const PERIOD_MS = 60_000;
 
 /** Counts the log lines that have the same message. */
 interface Lines {
-  /** When the current period began. */
+  /** The start of the current rate-limit period. */
   from: number;
   logged: number;
-  /** How many lines were left out since the last one that was logged. */
+  /** The number of lines suppressed since the last logged line. */
   leftOut: number;
 }
 
@@ -28,7 +28,8 @@ class BriefLogger implements Logger {
   readonly #logger: Logger;
   readonly #clock: Pick<Clock, "now">;
   /**
-   * The lines by their message. This map stays small, because the messages are constants in the source code.
+   * The line counters, keyed by log message. This map stays small, because the messages are constants in the
+   * source code.
    */
   readonly #lines = new Map<string, Lines>();
 

@@ -1,4 +1,4 @@
-/** Limits how many bytes may wait in one place, for example in a queue. */
+/** Limits the number of bytes held in a queue or other buffer. */
 export class ByteBudget {
   readonly bytesMax: number;
   #used = 0;

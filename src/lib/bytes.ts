@@ -73,7 +73,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 // Use these functions instead of a DataView for bytes that are read or written often. On Bun, a DataView of a
 // small array also allocates a buffer.
 
-/** Writes a whole number below 2^32, big-endian. */
+/** Writes a big-endian 32-bit unsigned integer. */
 export function setUint32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value >>> 24;
   bytes[at + 1] = value >>> 16;
@@ -81,13 +81,13 @@ export function setUint32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value;
 }
 
-/** Reads four bytes, big-endian. They must exist. */
+/** Reads a big-endian 32-bit unsigned integer. Does not check bounds. */
 export function getUint32(bytes: Uint8Array, at: number): number {
   const low = (bytes[at + 1] as number) << 16 | (bytes[at + 2] as number) << 8 | (bytes[at + 3] as number);
   return (bytes[at] as number) * 16_777_216 + low;
 }
 
-/** Writes a whole number below 2^48, big-endian. */
+/** Writes a big-endian 48-bit unsigned integer. */
 export function setUint48(bytes: Uint8Array, at: number, value: number): void {
   const high = Math.floor(value / 4_294_967_296);
   bytes[at] = high >>> 8;
@@ -95,7 +95,7 @@ export function setUint48(bytes: Uint8Array, at: number, value: number): void {
   setUint32(bytes, at + 2, value);
 }
 
-/** Reads six bytes, big-endian. They must exist. */
+/** Reads a big-endian 48-bit unsigned integer. Does not check bounds. */
 export function getUint48(bytes: Uint8Array, at: number): number {
   const high = (bytes[at] as number) * 256 + (bytes[at + 1] as number);
   return high * 4_294_967_296 + getUint32(bytes, at + 2);

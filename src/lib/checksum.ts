@@ -1,5 +1,5 @@
 /**
- * The checksum CRC-32 (as in gzip, RFC 1952) of data that arrive in pieces. It detects accidental damage, but does
+ * An incremental CRC-32 checksum (as in gzip, RFC 1952). It detects accidental corruption, but does
  * not protect against attackers.
  */
 
@@ -12,7 +12,7 @@ interface BuiltInModules {
 /** How many bytes the JavaScript fallback (`inJavaScript()`) processes in one step. */
 const STEP_BYTES = 8;
 
-/** Uses the function of the runtime if there is one, because it is much faster. Browsers have none. */
+/** Uses the runtime's native CRC-32 if there is one, because it is much faster. Browsers have none. */
 const crc32: Crc32 = (globalThis as BuiltInModules).process?.getBuiltinModule?.("node:zlib")?.crc32 ??
   inJavaScript();
 

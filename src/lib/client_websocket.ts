@@ -34,7 +34,9 @@ export interface ClientWebSocketOptions {
 
 export interface ClientWebSocket {
   readonly webSocket: StandardWebSocket;
-  /** Whether the kernel delays a small write until the previous one is acknowledged. */
+  /**
+   * Whether Nagle's algorithm is on: the kernel delays a small write until the previous one is acknowledged.
+   */
   readonly holdsSmallWrites: boolean;
 }
 

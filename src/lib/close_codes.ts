@@ -14,7 +14,7 @@ export const CLOSE = {
    * the client's messages wait to be handled and the socket cannot be paused.
    */
   unfinished: 1008,
-  /** The client sent a message longer than its limit. */
+  /** A message from the client exceeded the size limit. */
   tooLarge: 1009,
   /** A handler on the server threw an error. */
   internal: 1011,
@@ -31,7 +31,7 @@ export const CLOSE = {
   replaced: 4409,
 } as const;
 
-/** The code that is reported for a connection that broke off without a close frame (RFC 6455, 7.1.5). */
+/** The code that is reported for a connection that ended without a close frame (RFC 6455, 7.1.5). */
 export const ABNORMAL = 1006;
 
 /**

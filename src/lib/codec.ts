@@ -30,7 +30,7 @@ export function decode<Value>(codec: Codec<Value>, bytes: Uint8Array, what: stri
   return value;
 }
 
-/** A whole number from `low` to `high`. `what` names the number in error messages. */
+/** An integer from `low` to `high`. `what` names the number in error messages. */
 export function whole(what: string, low: number, high: number = Number.MAX_SAFE_INTEGER): Codec<number> {
   return {
     write: (writer, value) => writer.varint(asWhole(value, low, high, what)),

@@ -18,10 +18,10 @@ export interface Deadline<Item> {
 }
 
 /**
- * Watches many deadlines with one timer. Calls `expire` for each item when its deadline has passed, at most a
+ * Tracks many deadlines with one timer. Calls `expire` for each item when its deadline has passed, at most a
  * few milliseconds late. Adding an item takes O(log n), or O(1) if its deadline is the latest so far.
- * Cancelling only marks the entry. Marked entries are removed when they are the majority. Cancelling does not
- * change the timer, so the timer may fire once when no entry is left.
+ * Cancelling only marks the entry. Marked entries are removed once they outnumber the live ones. Cancelling
+ * does not change the timer, so the timer may fire once when no entry is left.
  */
 export class Deadlines<Item> {
   readonly #clock: Clock;

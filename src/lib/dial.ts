@@ -37,13 +37,13 @@ export interface DialOptions {
    * between both ends. Default false.
    */
   readonly zeroMask?: boolean;
-  /** The certificate to show, and the authority to trust, if the URL is `wss://`. Default: those of the runtime. */
+  /** The client certificate and trusted CA for a `wss://` URL. Default: the runtime's TLS settings. */
   readonly tls?: TlsFiles | undefined;
 }
 
 /** An attempt to open a socket. */
 export interface Dial {
-  /** Gives up the attempt. Does nothing when the attempt has already succeeded, failed or been cancelled. */
+  /** Cancels the attempt. Does nothing when the attempt has already succeeded, failed or been cancelled. */
   cancel(): void;
 }
 

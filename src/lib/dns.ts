@@ -1,10 +1,10 @@
 import { isServerRuntime } from "./runtime.ts";
 
 /**
- * Waits until the DNS answers questions about `host`. Call this before the system looks up `host`: such a
- * lookup occupies a thread until the DNS answers, or for 10 s and more if it does not answer. Node has two
- * threads for lookups. Bun has a few, which WebCrypto needs as well. So a few unanswered lookups would block
- * all other lookups, and on Bun also the encryption between nodes.
+ * Waits until a DNS server answers a query for `host`. Call this before the system resolver looks up `host`:
+ * such a lookup occupies a thread until the DNS answers, or for 10 s or more if it does not answer. Node has
+ * two threads for lookups. Bun has a few, which WebCrypto needs as well. So a few unanswered lookups would
+ * block all other lookups, and on Bun also the encryption between nodes.
  *
  * @throws FlotillaError `timeout` when the DNS does not answer; the reason of `signal` if the signal fires
  * first.

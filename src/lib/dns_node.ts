@@ -6,24 +6,24 @@ import { FlotillaError, shown } from "./errors.ts";
 import { isLoopback } from "./loopback.ts";
 
 /**
- * How long a DNS server may take to answer the first try. The second try may take twice as long. Both tries
- * together take less time than the time limit of `dial()`.
+ * The timeout of the first DNS attempt; it doubles for the second. Both attempts fit within the timeout of
+ * `dial()`.
  */
 const TRY_MS = 1_000;
 const TRIES = 2;
 /** Names with fewer dots than this are looked up in the search domains first (resolv.conf(5)). */
 const NDOTS_DEFAULT = 1;
 
-/** Returns all addresses of `host`, as the system finds them. IPv6 addresses are in brackets. */
+/** Returns all addresses of `host`, using the system resolver. IPv6 addresses are in brackets. */
 export async function lookUp(host: string): Promise<string[]> {
   const found = await dns.promises.lookup(host.replace(/^\[(.*)\]$/, "$1"), { all: true });
   return found.map(({ address, family }) => family === 6 ? `[${address}]` : address);
 }
 
 /**
- * Waits until the DNS has answered questions about `host`, even if the answer is that the name does not
- * exist. Uses c-ares, which occupies no thread while it waits. Like the system, looks in the file `hosts`
- * first and adds the search domains to short names: in Kubernetes, `app` may mean
+ * Waits until a DNS server answers a query for `host`, even if the answer is that the name does not
+ * exist. Uses c-ares, which occupies no thread while it waits. Like the system resolver, checks the `hosts`
+ * file first and adds the search domains to short names: in Kubernetes, `app` may mean
  * `app.default.svc.cluster.local`.
  *
  * @param folder The folder with the system's `hosts` and `resolv.conf`.
@@ -33,8 +33,8 @@ export async function lookUp(host: string): Promise<string[]> {
 export async function askDns(host: string, signal: AbortSignal, folder = "/etc"): Promise<void> {
   const name = host.toLowerCase();
   if (isLoopback(name) || isIP(name.replace(/^\[(.*)\]$/, "$1")) !== 0) return;
-  // The system looks up names in `.local` on the local network (RFC 6762). Some DNS servers never answer
-  // questions about them.
+  // The system resolves `.local` names with multicast DNS (RFC 6762). Some DNS servers never answer
+  // queries for them.
   if (/^[^.]+\.local\.?$/.test(name)) return;
   const [hosts, resolvConf] = await Promise.all([lines(`${folder}/hosts`), lines(`${folder}/resolv.conf`)]);
   if (hosts.some(([, ...names]) => names.includes(name))) return;

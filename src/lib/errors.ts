@@ -13,7 +13,7 @@ export type ErrorCode =
   | "malformed"
   /** This node has no session with the node that the call needs, or the session ended during the call. */
   | "node-lost"
-  /** No node has the connection. */
+  /** No node owns the connection. */
   | "not-found"
   /** The connection closed, or the client cancelled the transfer. */
   | "closed"
@@ -33,9 +33,9 @@ export type ErrorCode =
   | "unauthorized"
   /** The disk or file system failed while data was read or written. */
   | "storage-failed"
-  /** An npm package or a feature of the runtime is missing, or the other side does not answer requests. */
+  /** An npm package or a runtime feature is missing, or the other side does not support requests. */
   | "unsupported"
-  /** The other side's handler of a request threw an error. */
+  /** The remote request handler threw an error. */
   | "handler-failed";
 
 /** The type `Record` makes the compiler report a missing code. */

@@ -14,8 +14,8 @@ export function isNodeId(value: unknown): value is string {
 }
 
 /**
- * The rule for a connectionId, for error messages. `.` and `..` are invalid because a URL cannot have them as
- * a part of its path.
+ * Describes a valid connectionId, for error messages. `.` and `..` are invalid because they cannot be used as
+ * URL path segments.
  */
 export const CONNECTION_ID_RULE: string =
   `1 to ${CONNECTION_ID_BYTES_MAX} bytes of well-formed text without control characters, other than . and ..`;

@@ -1,4 +1,4 @@
-/** Reads IP addresses and ranges of them (CIDR, RFC 4632). */
+/** Parses IP addresses and CIDR ranges (RFC 4632). */
 
 /**
  * Checks whether `address` belongs to one range of addresses. All addresses of a range begin with the same
@@ -10,8 +10,8 @@ const IPV4 = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
 const BITS = 128;
 
 /**
- * Returns an address as a number of 128 bits, or undefined if `text` is not an IP address. IPv4 addresses get
- * the number of their IPv6 notation (`::ffff:…`).
+ * Returns an address as a 128-bit integer, or undefined if `text` is not an IP address. IPv4 addresses are
+ * converted to their IPv4-mapped IPv6 form (`::ffff:…`).
  */
 export function ipNumber(text: string): bigint | undefined {
   const parts = IPV4.exec(text)?.slice(1).map(Number);
@@ -28,7 +28,9 @@ export function ipNumber(text: string): bigint | undefined {
   return [...head, ...zeros, ...tail].reduce((sum, group) => sum << 16n | BigInt(`0x${group}`), 0n);
 }
 
-/** Reads an address such as `10.0.0.1` or a range such as `10.0.0.0/8`. Returns undefined for anything else. */
+/**
+ * Parses an address such as `10.0.0.1` or a range such as `10.0.0.0/8`. Returns undefined for anything else.
+ */
 export function ipRange(text: string): IpRange | undefined {
   const [, base = "", length] = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const first = ipNumber(base);

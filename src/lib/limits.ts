@@ -1,16 +1,16 @@
 /** Limits that several layers share. */
 
-/** The longest nodeId, in bytes of UTF-8. */
+/** The maximum length of a nodeId, in UTF-8 bytes. */
 export const NODE_ID_BYTES_MAX = 128;
-/** The longest connectionId, in bytes of UTF-8. */
+/** The maximum length of a connectionId, in UTF-8 bytes. */
 export const CONNECTION_ID_BYTES_MAX = 256;
-/** The longest name of a channel, in bytes of UTF-8. */
+/** The maximum length of a channel name, in UTF-8 bytes. */
 export const CHANNEL_BYTES_MAX = 255;
-/** The longest public URL of a node, in bytes of UTF-8. */
+/** The maximum length of a node's public URL, in UTF-8 bytes. */
 export const PUBLIC_URL_BYTES_MAX = 2_048;
 /**
- * The longest close reason, in bytes of UTF-8: a close frame can have 125 bytes, and the close code takes 2
- * of them (RFC 6455, 5.5).
+ * The maximum length of a close reason, in UTF-8 bytes: a close frame's 125-byte payload minus the 2-byte
+ * close code (RFC 6455, 5.5).
  */
 export const CLOSE_REASON_BYTES_MAX = 123;
 /** The longest delay that the timers of every runtime support, in milliseconds. */

@@ -13,12 +13,12 @@ interface RuntimeGlobals {
 }
 
 /**
- * The memory that is assumed if the runtime does not tell how much there is, for example in Deno without
+ * The memory size to assume if the runtime does not report one, for example in Deno without
  * `--allow-sys`.
  */
 const ASSUMED_BYTES = 1_073_741_824;
 
-/** Returns how much memory this process may use: that of the machine, or the limit of the container. */
+/** Returns the memory available to this process: the machine's total, or the container's limit. */
 export function memoryBytes(): number {
   const { Deno: deno, process: node } = globalThis as RuntimeGlobals;
   const permission = deno?.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });

@@ -1,5 +1,6 @@
 /**
- * Loads what a server on `node:http` needs, on Node and Deno: @hono/node-server for requests, ws for sockets.
+ * Loads the dependencies of a `node:http` server on Node and Deno: @hono/node-server for requests, ws for
+ * sockets.
  */
 import { orFromNpm } from "./npm_package.ts";
 

@@ -41,8 +41,8 @@ export function checkOptions<Options>(
 }
 
 /**
- * Measures how much two names differ: removes their common beginning and their common end, and returns how
- * many characters of the longer name are left. Ignores upper and lower case.
+ * Returns a case-insensitive distance between two names: the length of the longer name, minus their common
+ * prefix and suffix.
  */
 function difference(one: string, other: string): number {
   const [a, b] = [one.toLowerCase(), other.toLowerCase()];

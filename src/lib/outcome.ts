@@ -1,17 +1,17 @@
-/** The outcome of a delivery to one connection. The owner is the node that has the connection. */
+/** The outcome of a delivery to one connection. The owner is the node to which the client is connected. */
 export type Outcome =
-  /** The owner has passed all data to its kernel. */
+  /** The owner node has written all the data to the kernel's socket buffer. */
   | "delivered"
   /**
    * The client's SDK has confirmed receipt. Only for streams, and for messages that request an
    * acknowledgement.
    */
   | "acknowledged"
-  /** No node has the connection. */
+  /** No node owns the connection. */
   | "not-found"
-  /** The connection closed before the owner had passed all data to its kernel. */
+  /** The connection closed before the owner node had written all the data to the kernel's socket buffer. */
   | "closed"
-  /** Too much data is waiting for the connection or for its node. */
+  /** Too much data is queued for the connection or for its node. */
   | "backpressure"
   /** The message is longer than `messageBytesMax`. */
   | "too-large"

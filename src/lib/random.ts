@@ -18,7 +18,7 @@ export const systemRandom: Random = {
 };
 
 /**
- * A generator for tests and simulations that repeats its numbers for the same seed. Not secure.
+ * A deterministic, seeded generator for tests and simulations. Not cryptographically secure.
  * Algorithm: sfc32 (Chris Doty-Humphrey, PractRand), seeded through splitmix32.
  */
 export function seededRandom(seed: number): Random {
@@ -51,7 +51,7 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-/** Returns a random whole number in [0, below). */
+/** Returns a random integer in [0, below). */
 export function randomBelow(random: Random, below: number): number {
   return Math.floor(random.float() * below);
 }

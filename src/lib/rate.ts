@@ -1,22 +1,22 @@
 /** The rate is the average over the last `SPAN_MS` milliseconds. */
 const SPAN_MS = 1_000;
-/** A `Mark` is stored at most once in this many milliseconds. */
+/** The minimum interval between samples, in milliseconds. */
 const STEP_MS = 100;
 
-/** How many bytes had been counted at one moment. */
+/** A sample of the cumulative byte count. */
 interface Mark {
   readonly at: number;
-  /** How many bytes were counted until `at`. */
+  /** The cumulative byte count at time `at`. */
   readonly bytes: number;
 }
 
 /**
- * Counts bytes and measures how many there were per second. Measures over the last second, or since the start
- * of the count if that was less than a second ago.
+ * Measures throughput in bytes per second, over the last second. During the first second, uses the time
+ * elapsed so far.
  */
 export class Rate {
   #bytes = 0;
-  /** The marks, oldest first. About eleven marks cover the last second. */
+  /** Samples of the byte count, oldest first. About eleven cover the last second. */
   readonly #marks: Mark[];
 
   constructor(now: number) {

@@ -1,4 +1,4 @@
-/** Loads node-redis, which only nodes that use Redis need, and checks URLs for it. */
+/** Loads the optional dependency node-redis and validates Redis URLs. */
 import { orFromNpm } from "./npm_package.ts";
 
 export type RedisModule = typeof import("redis");
@@ -14,7 +14,7 @@ export async function loadRedis(): Promise<RedisModule> {
 
 /**
  * Returns undefined if node-redis accepts `text` as a URL. Otherwise returns the reason, worded to follow the
- * name of an option. node-redis itself reports a wrong URL only when it connects.
+ * name of an option. node-redis itself reports an invalid URL only when it connects.
  */
 export function faultOfRedisUrl(text: string): string | undefined {
   const url = URL.parse(text);

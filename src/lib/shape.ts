@@ -17,7 +17,7 @@ export function asTuple(value: unknown, length: number, what: string): readonly 
   return value;
 }
 
-/** Accepts a whole number from `low` to `high`. */
+/** Accepts an integer from `low` to `high`. */
 export function asWhole(value: unknown, low: number, high: number, what: string): number {
   if (typeof value !== "number" || !Number.isInteger(value) || value < low || value > high) {
     throw wrong(`${what} from ${low} to ${high}`, value);

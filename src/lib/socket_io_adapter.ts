@@ -11,6 +11,9 @@ const module: AdapterModule = await import("socket.io-adapter").catch(
   orFromNpm<AdapterModule>("socket.io-adapter@^2.5.2"),
 );
 
-/** The class `Adapter`, which knows the sockets and rooms of one server. `SocketIoAdapter` is its type. */
+/**
+ * Socket.IO's `Adapter` class, which tracks the sockets and rooms of one server. `SocketIoAdapter` is its
+ * instance type.
+ */
 export const Adapter: AdapterModule["Adapter"] = module.Adapter;
 export type { BroadcastFlags, BroadcastOptions, SocketIoAdapter };

@@ -18,9 +18,9 @@ import type { Socket, SocketEvents } from "./socket.ts";
 
 /** How long the other side may take to answer a close frame before the socket is terminated. */
 const CLOSE_TIMEOUT_MS = 5_000;
-/** The longest pause between two polls of `bufferedAmount`. */
+/** The maximum interval between polls of `bufferedAmount`. */
 const DRAIN_POLL_MS_MAX = 8;
-/** How many polls run in consecutive turns of the event loop before pauses begin. */
+/** The number of polls on consecutive event loop turns before polling backs off. */
 const DRAIN_QUICK_POLLS = 16;
 /** The close code to send instead of one that the runtime refuses to send. */
 const CLIENT_CLOSE_CODE = 4000;
@@ -63,9 +63,9 @@ export interface SocketEvent {
  * which never run inside a call of a Socket method. When a handler fails, the error is logged and the socket
  * closes with 1011. If there is a `drain` handler, a timer runs while bytes are buffered.
  *
- * A closing socket is terminated after 5 s. If `sendsAll` is true, the socket stays open for as long as the
- * network still takes buffered bytes. Servers must not set `sendsAll`, because a client that reads slowly
- * could keep its socket and the memory for as long as it likes.
+ * A closing socket is terminated after 5 s. If `sendsAll` is true, the socket stays open for as long as its
+ * buffer keeps draining. Servers must not set `sendsAll`, because a client that reads slowly could hold its
+ * socket and buffer indefinitely.
  */
 export function wrapWebSocket(
   ws: StandardWebSocket,

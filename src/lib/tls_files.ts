@@ -1,16 +1,16 @@
 import { type Check, text } from "./option_rules.ts";
 
 /**
- * The files of a certificate, in PEM format. They are read again every 10 s, so a renewed certificate is used
- * without a restart. Open connections stay open.
+ * The paths of the TLS certificate and key files, in PEM format. The files are reloaded every 10 s, so a
+ * renewed certificate is used without a restart. Open connections stay open.
  */
 export interface TlsFiles {
-  /** The certificate, followed by those of the authorities between it and the root. */
+  /** The certificate, followed by any intermediate CA certificates. */
   readonly certFile: string;
   readonly keyFile: string;
   /**
-   * The certificate of an authority. The other end must then have a certificate that this authority has issued
-   * (mutual TLS). Default: only servers need a certificate, from an authority that the runtime trusts.
+   * The CA certificate. If set, the remote end must present a certificate issued by this CA (mutual TLS).
+   * Default: only servers need a certificate, from a CA that the runtime trusts.
    */
   readonly caFile?: string | undefined;
 }

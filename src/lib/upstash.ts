@@ -1,4 +1,4 @@
-/** Loads @upstash/redis (Redis over HTTP), which only nodes that use it need. */
+/** Loads the optional dependency @upstash/redis (Redis over HTTP). */
 import { orFromNpm } from "./npm_package.ts";
 
 export type UpstashModule = typeof import("@upstash/redis");

@@ -5,7 +5,7 @@ const { Buffer: buffer } = globalThis as { readonly Buffer?: { byteLength(text: 
 
 /**
  * Returns how many bytes `TextEncoder` would write for `text`. A lone surrogate counts as U+FFFD: 3 bytes.
- * Uses native functions, because a loop in JavaScript is much slower for long texts.
+ * Uses native functions, because a loop in JavaScript is much slower for long strings.
  */
 export function utf8Length(text: string): number {
   return buffer?.byteLength(text) ?? utf8(text).byteLength;

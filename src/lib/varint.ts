@@ -1,14 +1,14 @@
 /**
- * A compact binary encoding: whole numbers below 2^53 are written as unsigned LEB128, and texts as their
- * length and UTF-8. The reader can be given untrusted bytes. It throws a FlotillaError `malformed` if they
- * are invalid.
+ * A compact binary encoding: non-negative integers below 2^53 are written as unsigned LEB128, and strings as
+ * length-prefixed UTF-8. The reader can be given untrusted bytes. It throws a FlotillaError `malformed` if
+ * they are invalid.
  */
 import { type Bytes, fromUtf8 } from "./bytes.ts";
 import { FlotillaError } from "./errors.ts";
 
 const encoder = new TextEncoder();
 /**
- * Texts with more bytes than this are decoded by a TextDecoder, since engines limit how many arguments
+ * Strings with more bytes than this are decoded by a TextDecoder, since engines limit how many arguments
  * `String.fromCharCode` takes.
  */
 const SHORT_TEXT_BYTES = 1_024;
@@ -27,7 +27,7 @@ export class ByteWriter {
     this.#bytes[this.#length++] = value;
   }
 
-  /** Writes a whole number in [0, 2^53). */
+  /** Writes an integer in [0, 2^53). */
   varint(value: number): void {
     this.#reserve(8);
     while (value >= 0x80) {
@@ -128,7 +128,8 @@ export class ByteReader {
   }
 
   /**
-   * Reads a text of `bytesMin` to `bytesMax` bytes. The string does not keep the underlying bytes in memory.
+   * Reads a string of `bytesMin` to `bytesMax` bytes. The string does not keep the underlying bytes in
+   * memory.
    */
   text(bytesMax: number, bytesMin: number = 1): string {
     const length = this.varint();
@@ -136,7 +137,7 @@ export class ByteReader {
     const end = this.#at + length;
     if (end > this.#bytes.byteLength) throw this.malformed("ends too early");
     if (length > SHORT_TEXT_BYTES) return this.#utf8(end);
-    // For short ASCII texts this loop is faster than a TextDecoder on two of the three runtimes.
+    // For short ASCII strings this loop is faster than a TextDecoder on two of the three runtimes.
     const codes = new Array<number>(length);
     for (let at = 0; at < length; at++) {
       const code = this.#bytes[this.#at + at] as number;
@@ -147,7 +148,7 @@ export class ByteReader {
     return String.fromCharCode.apply(null, codes);
   }
 
-  /** Reads at most `bytesMax` bytes and returns a view of them. */
+  /** Reads a length-prefixed byte string and returns a view of it. Throws if it is longer than `bytesMax`. */
   bytes(bytesMax: number): Uint8Array {
     const length = this.varint();
     const end = this.#at + length;

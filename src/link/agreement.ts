@@ -1,4 +1,4 @@
-/** What the two sides of a handshake agree on. */
+/** The session parameters negotiated in a handshake. */
 import type { Path } from "../transport.ts";
 import type { TrafficSecrets } from "./cluster_keys.ts";
 import type { Confirm, Hello, LanePositions, PathEnd, Reply } from "./handshake_wire.ts";
@@ -75,9 +75,9 @@ export function pathEndOf(path: Path | undefined): PathEnd {
 }
 
 /**
- * Whether `path` leads directly to the peer. `peerEnd` is what the peer says about its own end. On a direct
- * path, one node has dialed and the other has accepted. If both have dialed, or both have accepted, a third
- * party is relaying their packets.
+ * Whether `path` leads directly to the peer. `peerEnd` is the role that the peer reports for its end. On a
+ * direct path, one node has dialed and the other has accepted. If both have dialed, or both have accepted, a
+ * third party is relaying their packets.
  */
 export function isDirect(path: Path | undefined, peerEnd: PathEnd): boolean {
   if (path === undefined) return peerEnd === "none";

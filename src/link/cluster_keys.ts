@@ -82,7 +82,9 @@ export class ClusterKeys {
     return concatBytes(nonce, await gcmSeal(this.#handshakeKey, nonce, header, body));
   }
 
-  /** Decrypts a message. Returns undefined if it was encrypted with another secret or changed on its way. */
+  /**
+   * Decrypts a message. Returns undefined if it was encrypted with a different secret or altered in transit.
+   */
   async openHandshake(header: Bytes, sealed: Bytes): Promise<Bytes | undefined> {
     return await gcmOpen(this.#handshakeKey, sealed.subarray(0, IV_BYTES), header, sealed.subarray(IV_BYTES));
   }
@@ -113,7 +115,7 @@ export class ClusterKeys {
   }
 }
 
-/** What a proof is for. A proof is valid only for the purpose for which it was made. */
+/** The purpose of a proof. A proof made for one purpose is invalid for any other. */
 export type ProofRole = "initiator" | "responder" | "refusal" | "traffic";
 
 function proofInput(role: ProofRole, transcript: Bytes): Bytes {
@@ -171,7 +173,7 @@ export async function gcmSeal(
   return new Uint8Array(await crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key, plain));
 }
 
-/** Decrypts data. Returns undefined if the data were encrypted with another key or changed. */
+/** Decrypts `sealed`. Returns undefined if authentication fails (wrong key or altered data). */
 export async function gcmOpen(
   key: CryptoKey,
   iv: Bytes,

@@ -6,7 +6,7 @@
 
 /**
  * One of the three ordered channels of a session. Frames of one lane never wait for frames of another lane.
- * The lanes for messages and streams are the _bulk lanes_. They can be full.
+ * The lanes for messages and streams are the _bulk lanes_. Only they apply backpressure.
  */
 export type Lane = 0 | 1 | 2;
 /**
@@ -90,7 +90,9 @@ export interface LinkService {
   writable?(session: Session, lane: Lane): void;
   /** The session has ended. Frames that the peer has not acknowledged may or may not have arrived. */
   down?(session: Session, reason: DownReason): void;
-  /** The peer has been silent for some time (`suspected` is true), or has sent something again (false). */
+  /**
+   * Called when a silent peer becomes suspect (`suspected` is true), and when it is heard from again (false).
+   */
   suspect?(session: Session, suspected: boolean): void;
 }
 
@@ -117,21 +119,21 @@ export interface Links {
   /**
    * Registers a service. Call this before `start()`.
    *
-   * @param port A number from 1 to 255 that marks the service's messages, and not a TCP port. A service must
+   * @param port A number from 1 to 255 that identifies the service in frames (not a TCP port). A service must
    * have the same number on all nodes.
    * @throws FlotillaError `invalid-option` if the port cannot be used or the links have started.
    */
   register(port: number, service: LinkService): void;
   start(): Promise<void>;
-  /** Tells all peers that this node stops, and ends all sessions. Idempotent. */
+  /** Tells all peers that this node is stopping, and ends all sessions. Idempotent. */
   stop(): Promise<void>;
   /** Returns the session with node `nodeId`, or undefined if there is none. */
   session(nodeId: string): Session | undefined;
   /** Returns the sessions with all connected peers. */
   sessions(): Iterable<Session>;
   /**
-   * Returns the peers with which this node has had a session since the start, except those that have been
-   * down for an hour.
+   * Returns every peer that has had a session with this node since startup. A peer is omitted once it has
+   * been down for an hour, or 10 s after it left the cluster.
    */
   peers(): PeerInfo[];
   peer(nodeId: string): PeerInfo | undefined;

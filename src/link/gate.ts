@@ -22,8 +22,8 @@ export class Gate {
   readonly #node: LocalNode;
   readonly #keys: readonly ClusterKeys[];
   /**
-   * Two limits for how many handshake packets this node decrypts: one for each authenticated peer, and one
-   * for all other senders together. The second one is used only if the transport has no separate paths.
+   * Rate limits on decrypting handshake packets: one for each authenticated peer, and one shared by all other
+   * senders. The shared limit is used only if the transport has no separate paths.
    */
   readonly #peerDecryptions = new RateLimits(DECRYPTIONS, 4_096);
   readonly #otherDecryptions = new RateLimit(DECRYPTIONS);
@@ -43,7 +43,7 @@ export class Gate {
   readonly #newcomers = new RateLimit({ burst: 256, perSecond: 32 });
   readonly #resets = new RateLimits(RESETS, 4_096);
 
-  /** `keys` are all keys that this node accepts. */
+  /** `keys` are all the cluster keys that this node accepts. */
   constructor(node: LocalNode, keys: readonly ClusterKeys[]) {
     this.#node = node;
     this.#keys = keys;
@@ -83,8 +83,7 @@ export class Gate {
   }
 
   /**
-   * Tells node `from` that this node does not know the tag in its packet, so that `from` starts a new
-   * handshake.
+   * Sends a reset in response to a packet with an unknown tag, so that node `from` starts a new handshake.
    */
   unknownTag(from: string, tag: number, path: Path | undefined): void {
     const limit = path === undefined ? this.#resets.of(from) : this.#limitsOf(path).resets;

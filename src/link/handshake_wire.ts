@@ -22,22 +22,19 @@ import { PACKET, PROTOCOL_VERSION, SEAL_BYTES } from "./packet.ts";
 const SESSION_ID_BYTES = 16;
 const INCARNATION_BYTES = 8;
 const HEADER_BYTES = 2 + CLUSTER_TAG_BYTES;
-/**
- * Packets with more bytes than this are not decrypted. The longest valid handshake packet has less than 1,000
- * bytes.
- */
+/** Larger packets are not decrypted. The longest valid handshake packet is under 1,000 bytes. */
 const PACKET_BYTES_MAX = 4_096;
 
 /** For each lane, the sequence number of the next fragment that a node expects. */
 export type LanePositions = readonly number[];
 
-/** What each side of a handshake says about itself. */
+/** The identity and parameters that each side sends in a handshake. */
 export interface Introduction {
   readonly from: string;
   readonly to: string;
   /** Identifies the current run of the node that sends the message: 16 hexadecimal digits. */
   readonly incarnation: string;
-  /** Identifies the handshake. The initiator chooses it, and all its messages contain it. */
+  /** The handshake's id, chosen by the initiator and included in every message of the handshake. */
   readonly attempt: Bytes;
   readonly publicKey: Bytes;
   /** The tag that the other side must write into its data packets. */

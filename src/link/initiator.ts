@@ -23,7 +23,7 @@ import type { LocalNode } from "./local_node.ts";
 import type { PacketSpace, PacketSpaceOptions } from "./packet_space.ts";
 import type { LinkSession } from "./session.ts";
 
-/** The part of a link that its handshakes need. */
+/** The subset of `PeerLink` that handshakes depend on. */
 export interface HandshakeLink {
   /** The peer's nodeId. */
   readonly nodeId: string;
@@ -44,15 +44,12 @@ interface Attempt {
   readonly id: Bytes;
   readonly deadline: number;
   hello: { readonly message: Hello; readonly core: Bytes; readonly ephemeral: Ephemeral } | undefined;
-  /** The packet that is repeated until the peer answers: first the hello, later the confirm. */
+  /** The packet that is retransmitted until the peer answers: first the hello, later the confirm. */
   packet: Bytes | undefined;
   repeatMs: number;
   timer: Timer | undefined;
   replied: boolean;
-  /**
-   * The path by which the reply came. Undefined before the reply: until then, this node sends its hello by
-   * all paths.
-   */
+  /** The path on which the reply arrived. Until then it is undefined, and the hello is sent on all paths. */
   path: Path | undefined;
   /** Set when this node has accepted the reply and sends its confirm. */
   agreed: { readonly agreement: Agreement; readonly space: PacketSpace } | undefined;
@@ -218,7 +215,7 @@ export class Initiator {
   }
 
   /**
-   * Sends `packet` immediately, and again after growing pauses until the peer answers or the attempt times
+   * Sends `packet` immediately, then retransmits it with backoff until the peer answers or the attempt times
    * out.
    */
   #repeat(attempt: Attempt, packet: Bytes): void {

@@ -3,9 +3,8 @@ import { FlotillaError } from "../lib/errors.ts";
 import { type Fragment, FRAGMENT_BYTES_MAX, weightOf } from "./packet.ts";
 
 /**
- * The receiving end of a lane. Sorts fragments, drops duplicates, joins the fragments to frames and delivers
- * each frame once. Keeps in memory at most one incomplete frame and one window of fragments that arrived too
- * early.
+ * The receiving end of a lane. Reorders fragments, drops duplicates, reassembles frames and delivers
+ * each frame once. Keeps in memory at most one incomplete frame and one window of out-of-order fragments.
  */
 export class LaneReceiver {
   /** The largest window that this node has ever allowed the sender, in bytes. */

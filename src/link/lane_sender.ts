@@ -22,7 +22,7 @@ export class LaneSender {
   readonly #fragmentBytesMax: number;
   /** The peer's window in bytes. */
   windowBytes: number;
-  /** Fragments that were never sent. */
+  /** Fragments that have not been sent yet. */
   readonly #queue = new Deque<OutboundFragment>();
   /**
    * Fragments that were sent, in order. An acknowledged fragment stays here until all earlier ones are
@@ -51,7 +51,7 @@ export class LaneSender {
     return this.#queuedOffset - this.#sentOffset;
   }
 
-  /** How many bytes are not acknowledged, including those that were never sent. */
+  /** The number of unacknowledged bytes, including those not sent yet. */
   get pendingBytes(): number {
     return this.#queuedOffset - this.#ackedOffset;
   }
@@ -103,7 +103,7 @@ export class LaneSender {
     return fits || this.#sent.size === 0 ? next : undefined;
   }
 
-  /** Notes that packet number `packet` carries `fragment`, which `peek()` has returned. */
+  /** Records that packet number `packet` carries `fragment`, which `peek()` has returned. */
   take(fragment: OutboundFragment, packet: number): void {
     fragment.packet = packet;
     if (this.#lost.front() === fragment) {
@@ -124,8 +124,8 @@ export class LaneSender {
   }
 
   /**
-   * Notes that packet number `packet`, which carried `fragment`, is lost. Returns false if the fragment need
-   * not be sent again, because it is acknowledged or a later packet carries it.
+   * Records that packet number `packet`, which carried `fragment`, is lost. Returns false if the fragment
+   * need not be sent again, because it is acknowledged or a later packet carries it.
    */
   lose(fragment: OutboundFragment, packet: number): boolean {
     if (fragment.acknowledged || fragment.packet !== packet) return false;

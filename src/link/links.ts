@@ -15,14 +15,14 @@ import { PeerLink } from "./peer_link.ts";
 import { LINK_PORT, type LinkSession } from "./session.ts";
 
 const ANNOUNCE_INTERVAL_MS = 5_000;
-/** The links remember at most this many nodes that have not proven their identity yet. */
+/** The maximum number of unauthenticated peers to track. */
 const UNPROVEN_PEERS_MAX = 1_024;
 
 /** The links of one node over one transport. */
 export class ClusterLinks implements Links {
   readonly #node: LocalNode;
   readonly #peers = new Map<string, PeerLink>();
-  /** The keys that this node uses. */
+  /** The cluster keys with which this node starts handshakes. */
   #keys: ClusterKeys | undefined;
   #gate: Gate | undefined;
   #state: "new" | "running" | "stopped" = "new";
@@ -217,8 +217,8 @@ export class ClusterLinks implements Links {
     const tag = tagOf(packet);
     if (tag === undefined) return this.#node.dropped("malformed");
     const space = this.#node.spaces.get(tag);
-    // If packets are unsealed, only the path proves that the peer has sent them. So the packet must come by
-    // the path of the handshake.
+    // An unsealed packet is authenticated only by its path, so packets must arrive on the path that the
+    // handshake used.
     if (space === undefined || space.peerId !== from || space.path !== path) {
       this.#node.dropped("unknown-session");
       this.#gate?.unknownTag(from, tag, path);
@@ -278,10 +278,7 @@ export class ClusterLinks implements Links {
     if (this.#state === "running") this.#tickLater(now);
   }
 
-  /**
-   * Plans the next call of `#tick` after half a ping interval, or earlier if the timeout of a peer ends
-   * before that.
-   */
+  /** Schedules the next `#tick` in half a ping interval, or sooner if a peer would time out first. */
   #tickLater(now: number): void {
     const { clock, options } = this.#node;
     let delayMs = options.pingIntervalMs / 2;

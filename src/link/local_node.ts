@@ -24,7 +24,7 @@ import type { LinkSession } from "./session.ts";
  * into packets of this length.
  */
 const PACKET_BYTES_MIN = 1_200;
-/** How many bytes all peers together may have in flight to this node, if the transport may lose packets. */
+/** The receive window shared by all peers on a lossy transport, in bytes. */
 const SHARED_WINDOW_BYTES = 8 * 1_048_576;
 /**
  * The minimum window for each bulk lane of each peer. It applies even if all windows together then exceed
@@ -33,7 +33,7 @@ const SHARED_WINDOW_BYTES = 8 * 1_048_576;
 const SHARED_WINDOW_BYTES_MIN = 65_536;
 const BULK_LANES = [MESSAGES, STREAMS].length;
 
-/** What all links of this node share. */
+/** The state shared by all of this node's links. */
 export class LocalNode {
   readonly nodeId: string;
   readonly incarnation: string;
@@ -44,7 +44,7 @@ export class LocalNode {
   readonly transport: ClusterTransport;
   readonly services: Services;
   readonly stats: LinkStats = emptyStats();
-  /** The open packet spaces, by the tag in the packets that this node receives. */
+  /** The open packet spaces, keyed by their inbound tag. */
   readonly spaces: Map<number, PacketSpace> = new Map();
   readonly sessions: Set<LinkSession> = new Set();
   /** Whether the transport guarantees that no packet is lost while a path is open. */
@@ -96,7 +96,7 @@ export class LocalNode {
     this.stats.dropped[reason]++;
   }
 
-  /** Returns what this node says about itself in a handshake with the node `to`, including a new tag. */
+  /** Builds this node's `Introduction`, with a new tag, for a handshake with node `to`. */
   introduce(to: string, attempt: Bytes, publicKey: Bytes): Introduction {
     return {
       from: this.nodeId,

@@ -16,9 +16,9 @@ export interface LinkOptions {
   readonly peerTimeoutMs: number;
   /** How many bytes a peer may have in flight to this node on each bulk lane. Default 2 MiB. */
   readonly laneWindowBytes: number;
-  /** How many bytes may wait on a bulk lane before `send()` returns `full`. Default 4 MiB. */
+  /** How many bytes may be queued on a bulk lane before `send()` returns `full`. Default 4 MiB. */
   readonly laneQueueBytes: number;
-  /** The longest frame that this node sends and accepts, in bytes. Default 32 MiB. */
+  /** The maximum frame size that this node sends and accepts, in bytes. Default 32 MiB. */
   readonly frameBytesMax: number;
 }
 

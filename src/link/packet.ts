@@ -35,7 +35,7 @@ export const DATA_HEADER_BYTES = 12;
 export const SEAL_BYTES = 16;
 
 /**
- * Length of the longest fragment payload, in bytes. The frame of a 64 KiB stream chunk fits into one
+ * The maximum fragment payload size, in bytes. The frame of a 64 KiB stream chunk fits into one
  * fragment.
  */
 export const FRAGMENT_BYTES_MAX: number = 65_536 + 512;

@@ -7,13 +7,14 @@ import type { Protection } from "./protection.ts";
 import { ReceivedNumbers } from "./ranges.ts";
 
 /**
- * How many received bytes may wait for decryption. Peers that respect their windows stay below this limit.
+ * The maximum number of received bytes queued for decryption. Peers that respect their windows stay below
+ * this limit.
  */
 const OPENING_BYTES_MAX = 64 * 1_048_576;
 /** Each packet that waits for decryption counts as its length plus this many bytes. */
 const OPENING_OVERHEAD_BYTES = 512;
 
-/** The part of a node that its packet spaces need. */
+/** The subset of `LocalNode` that packet spaces depend on. */
 export interface PacketSpaceNode {
   /** All open packet spaces, by `tagIn`. */
   readonly spaces: Map<number, PacketSpace>;
@@ -34,8 +35,8 @@ export interface PacketSpaceOptions {
 export type OpenedHandler = (space: PacketSpace, number: number, items: Bytes) => void;
 
 /**
- * What one handshake has agreed on: keys, tags, a path, and packet numbers that start at 0. A session that
- * resumes gets a new packet space. Packets of the former space are then dropped.
+ * The state established by one handshake: keys, tags, a path, and packet numbers that start at 0. A session
+ * that resumes gets a new packet space. Packets from the previous space are then dropped.
  */
 export class PacketSpace {
   /** The peer's nodeId. */

@@ -143,7 +143,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   }
 
   /**
-   * Handles a packet which says that the peer does not know `tag`. Anybody could have sent this packet, so
+   * Handles a reset packet, which reports that the peer does not know `tag`. Resets are unauthenticated, so
    * this node starts a new handshake only if the peer does not answer a ping.
    */
   async reset(tag: number): Promise<void> {
@@ -218,7 +218,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
         this.end("session-unknown");
         return this.#retryIn(0);
       case "timeout":
-        // The paths are open, but nobody answers. So this node closes them, and the transport opens new ones.
+        // The paths are open, but the handshake got no answer. Closes them so that the transport opens new
+        // ones.
         for (const path of [...this.#paths]) {
           if (path !== this.#session?.space?.path) path.close("no handshake");
         }
@@ -260,8 +261,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   }
 
   /**
-   * Returns how many ms are left until the session ends if the peer stays silent. Returns at least 1, or
-   * Infinity without a session.
+   * Returns the milliseconds until the session's idle timeout (at least 1), or Infinity without a session.
    */
   timeLeftMs(now: number): number {
     if (this.#session === undefined) return Infinity;
@@ -352,7 +352,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     if (!accepted && session.live) this.end("fault");
   }
 
-  /** Starts a handshake after `delayMs`. Does nothing if one is already planned for an earlier time. */
+  /** Starts a handshake after `delayMs`. Does nothing if one is already scheduled for an earlier time. */
   #retryIn(delayMs: number): void {
     if (this.#stopped) return;
     const { clock } = this.#node;

@@ -7,7 +7,7 @@ export interface Protection {
   readonly sealed: boolean;
   /** Encodes a packet for sending. */
   seal(tag: number, number: number, plan: PacketPlan): Bytes | Promise<Bytes>;
-  /** Returns the items of a received packet, or undefined if the peer did not send it in this space. */
+  /** Returns the items of a received packet, or undefined if it fails authentication. */
   open(packet: Bytes): Bytes | undefined | Promise<Bytes | undefined>;
 }
 
@@ -18,7 +18,7 @@ export const plainProtection: Protection = {
   open: (packet) => packet[0] === PACKET.plain ? packet.subarray(DATA_HEADER_BYTES) : undefined,
 };
 
-/** How many packets are sealed with one key. AES-GCM allows 2^23 (RFC 9001, 6.6). */
+/** The maximum number of packets sealed with one key. AES-GCM allows 2^23 (RFC 9001, 6.6). */
 export const KEY_PACKETS_MAX: number = 2 ** 22;
 
 /**

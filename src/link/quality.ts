@@ -8,10 +8,7 @@ export interface LinkObservation {
   readonly variationMs: number;
   /** The share of recent packets that were lost, from 0 to 1. */
   readonly loss: number;
-  /**
-   * How many times the link was interrupted recently. After `FLAP_HALF_LIFE_MS`, an interruption counts only
-   * half.
-   */
+  /** The number of recent link interruptions, decayed with a half-life of `FLAP_HALF_LIFE_MS`. */
   readonly flaps: number;
   readonly sameHost: boolean;
 }
@@ -61,11 +58,11 @@ export class FadingCount {
   }
 }
 
-/** Measures which share of about the last fifty packets was lost. */
+/** Measures the loss rate over roughly the last 50 packets. */
 export class LossMeter {
   #share = 0;
 
-  /** Notes that a packet was lost or acknowledged. */
+  /** Records that a packet was lost or acknowledged. */
   settled(lost: boolean): void {
     this.#share += ((lost ? 1 : 0) - this.#share) / 50;
   }
@@ -81,7 +78,7 @@ export class LinkQuality {
   readonly loss: LossMeter = new LossMeter();
   readonly #flaps = new FadingCount(FLAP_HALF_LIFE_MS);
 
-  /** Notes that a path or a session ended. */
+  /** Records that a path or a session ended. */
   interrupted(now: number): void {
     this.#flaps.add(now);
   }

@@ -3,12 +3,12 @@
  * heartbeats wait there, too.
  */
 const WAIT_MS_MAX = 200;
-/** At least this many bytes may be in flight. */
+/** The lower bound of the in-flight limit, in bytes. */
 const BYTES_MIN = 524_288;
 
 /**
- * Limits how many bytes are in flight on a lossless path. Such a path accepts any number of bytes. On a slow
- * network, control frames and datagrams would wait behind these bytes for seconds.
+ * Limits how many bytes are in flight on a lossless path. The path itself buffers without limit, so on a slow
+ * network, control frames and datagrams would otherwise queue behind bulk data for seconds.
  */
 export class QueueLimit {
   #bytes = BYTES_MIN;

@@ -1,4 +1,4 @@
-/** How often something may happen: up to `burst` times at once, and on average `perSecond` times a second. */
+/** A rate limit: bursts of up to `burst` events, and `perSecond` events per second on average. */
 export interface RateLimitOptions {
   readonly burst: number;
   readonly perSecond: number;
@@ -25,10 +25,7 @@ export class RateLimit {
   }
 }
 
-/**
- * Separate limits for different keys, for example nodeIds. Stores only the `keysMax` limits that were used
- * last.
- */
+/** One rate limit per key, such as a nodeId. Keeps only the `keysMax` most recently used keys. */
 export class RateLimits {
   readonly #options: RateLimitOptions;
   readonly #keysMax: number;

@@ -36,7 +36,7 @@ export interface RecoveryHandler {
 const PACKET_THRESHOLD = 3;
 /** After this many probes without an acknowledgement, the congestion window is reset (7.6.1). */
 const PERSISTENT_PROBES = 3;
-/** The time between two probes doubles after each probe. It doubles at most this many times. */
+/** The probe interval doubles after each probe, at most this many times. */
 const PROBE_DOUBLINGS_MAX = 6;
 
 /**

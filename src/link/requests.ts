@@ -87,8 +87,8 @@ export class Requests<Answer> {
   }
 
   /**
-   * Resolves `count` requests, numbered from `first` on, with the same `answer` of the peer. Ignores numbers
-   * of requests that are not in flight.
+   * Resolves `count` consecutive requests, starting at request number `first`, with the same `answer`. Skips
+   * requests that are not in flight.
    */
   answered(session: Target, first: number, answer: Answer, count = 1): void {
     for (const request of takeRange(this.#requestsOn(session), first, count)) request.succeed(answer);

@@ -48,8 +48,9 @@ interface PeerAttempt {
 }
 
 /**
- * How many attempts of one peer are stored. A correct peer has one attempt at a time, but an attacker can add
- * more by replaying hellos. The limit is high so that replayed attempts do not easily evict the real one.
+ * Maximum number of handshake attempts stored per peer. A correct peer has one attempt at a time, but an
+ * attacker can add more by replaying hellos. The limit is high so that replayed attempts do not easily evict
+ * the real one.
  */
 const ATTEMPTS_MAX = 32;
 
@@ -78,7 +79,7 @@ export class Responder {
     keys: ClusterKeys,
     path: Path | undefined,
   ): Promise<void> {
-    // If this node's own attempt wins, sends the hello of that attempt by `path` too, in case the peer has
+    // If this node's own handshake takes precedence, sends its hello over `path` too, in case the peer has
     // not received it.
     if (this.#initiator.winsOver(hello)) return this.#initiator.tryPath(path);
     const id = hex(hello.attempt);

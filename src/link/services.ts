@@ -55,7 +55,7 @@ export class Services {
     return accepted;
   }
 
-  /** Announces the end of a session to all services to which the session was announced. */
+  /** Reports the end of a session to every service that was notified of its start. */
   down(session: Session, reason: DownReason): void {
     // If a service ended the session in its `up()`, the services after it do not know the session.
     const called = this.#starting?.session === session ? this.#starting.called : this.#byPort.size;

@@ -28,11 +28,11 @@ import type { Services } from "./services.ts";
 /** The port for the link layer's own frames, which are sent on the control lane. */
 export const LINK_PORT = 0;
 
-/** The window of the control lane, in bytes. */
+/** The flow-control window of the control lane, in bytes. */
 export const CONTROL_WINDOW_BYTES = 1_048_576;
 /**
- * How many times a node tells each peer that it is stopping, if the transport may lose packets. Once is not
- * enough, because the peer does not acknowledge this message.
+ * The number of copies of the shutdown notice sent to each peer over a lossy transport. One is not enough,
+ * because the notice is never acknowledged.
  */
 const END_COPIES_LOSSY = 3;
 /** How many pings `answers()` sends. Several, because the transport may lose one. */
@@ -276,7 +276,9 @@ export class LinkSession implements Session {
     this.#packer.reset();
   }
 
-  /** Handles the items of a packet. The caller has checked that the peer has sent it, and that it is no replay. */
+  /**
+   * Handles the items in a packet. The caller has already authenticated the packet and ruled out a replay.
+   */
   receive(number: number, items: Bytes): void {
     const space = this.#space;
     if (!this.#live || space === undefined) return;
@@ -309,7 +311,10 @@ export class LinkSession implements Session {
     this.send(CONTROL, LINK_PORT, frame);
   }
 
-  /** Sends as many waiting frames as the windows allow, and then tells the peer that this node stops. */
+  /**
+   * Flushes as many queued frames as flow control allows, then tells the peer that this node is shutting
+   * down.
+   */
   sayEnd(): void {
     const space = this.#space;
     if (space === undefined) return;
@@ -429,7 +434,7 @@ export class LinkSession implements Session {
     this.#link.quality.loss.settled(true);
   }
 
-  /** Prepares a packet that must be acknowledged. It repeats the oldest fragment in flight of each lane. */
+  /** Prepares an ack-eliciting packet that retransmits each lane's oldest fragment in flight. */
   #sendProbe(): void {
     for (const lane of LANES) this.#node.stats.retransmits += this.#sender(lane).probe(1);
     this.#packer.pingOwed = true;

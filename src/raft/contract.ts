@@ -2,7 +2,7 @@
 import type { Bytes } from "../lib/bytes.ts";
 import type { Emitter } from "../lib/events.ts";
 
-/** The number that marks Raft's messages on the links. It is not a TCP port. */
+/** The link-layer port that identifies Raft's messages. It is not a TCP port. */
 export const RAFT_PORT = 5;
 
 export interface WaitOptions {
@@ -16,7 +16,7 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What Raft needs to know from the rest of the node. */
+/** Node details and client load, which the rest of the node supplies to Raft. */
 export interface NodeKnowledge {
   describe(nodeId: string): { readonly publicUrl: string | null; readonly draining: boolean };
   /** This node's share of all client connections in the cluster, from 0 to 1. */
@@ -28,17 +28,17 @@ export const NO_KNOWLEDGE: NodeKnowledge = {
   load: () => 0,
 };
 
-/** A node's part in Raft: `RaftNode`, which holds the replicated state, or `WitnessNode`. */
+/** A node's Raft component: `RaftNode`, which holds the replicated state, or `WitnessNode`. */
 export interface RaftPart {
   readonly events: Emitter<RaftEvents>;
   /** The replicated map. Throws `unsupported` on a witness, which does not hold the state. */
   readonly map: ReplicatedMap;
   /**
-   * What Raft must know about clients and other nodes. Set by `ClusterManager`, which is created after Raft.
+   * Supplies Raft with node details and client load. Set by `ClusterManager`, which is created after Raft.
    */
   knowledge: NodeKnowledge;
   readonly isLeader: boolean;
-  /** The nodeId of the leader; null if this node knows none. */
+  /** The leader's nodeId; null if no leader is known. */
   readonly leaderId: string | null;
   /** The current term; 0 while this node belongs to no cluster. */
   readonly term: number;
@@ -59,7 +59,7 @@ export type RaftRole = "leader" | "follower" | "candidate" | "learner" | "witnes
  */
 export interface RaftView {
   readonly role: RaftRole | null;
-  /** The nodeId of the leader; null if this node knows none. */
+  /** The leader's nodeId; null if no leader is known. */
   readonly leaderId: string | null;
   readonly term: number | null;
   readonly commitIndex: number | null;
@@ -95,7 +95,7 @@ export interface RaftMemberView {
 }
 
 export interface RaftEvents {
-  /** This node has a new leader, or no longer knows one (`leaderId` is null). */
+  /** The leader has changed. `leaderId` is null if this node no longer knows of a leader. */
   leaderchange: { leaderId: string | null; term: number };
   /**
    * A key of the replicated map was written or, if `value` is null, deleted. A node that has started, joined

@@ -36,17 +36,14 @@ export class LeaderDuties {
     this.#context = context;
   }
 
-  /**
-   * Forgets what was measured in an earlier term. Must be called when this node gains or loses the
-   * leadership.
-   */
+  /** Resets the lease and handover timers. Must be called when this node gains or loses leadership. */
   reset(): void {
     this.#leases.reset();
     this.#handover.reset();
     this.#lastIndex = 0;
   }
 
-  /** Does the duties that are due. Must be called about every 100 ms while `member` leads. */
+  /** Runs the leader's periodic tasks. Must be called about every 100 ms while `member` leads. */
   attend(member: RaftMember): void {
     const { raw, state } = member;
     const status = raw.status();
@@ -61,8 +58,8 @@ export class LeaderDuties {
       commands.push({ kind: "expire-lease", name, token, renewedAt });
     }
     if (commands.length > 0) {
-      // There are many commands if a holder of many leases has crashed. Those that do not fit into one
-      // message are proposed by later calls of `attend()`.
+      // Many leases can expire at once if their holder crashes. Commands that do not fit into one message are
+      // proposed by later calls of `attend()`.
       const first = commands.slice(0, PROPOSALS_PER_MESSAGE_MAX);
       raw.proposeAll(
         first.map((command) => encodeEnvelope({ session: 0, sequence: 0, doneBelow: 0, command })),

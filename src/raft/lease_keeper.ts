@@ -14,15 +14,14 @@ interface Watched {
 }
 
 /**
- * A leader measures the time of a lease from the moment at which it first sees the lease's grant or latest
- * renewal. A new leader, or one that was suspended, therefore gives every lease its full time again. No
- * lease ends early because of another node's clock.
+ * The leader counts a lease's TTL from when it first sees the grant or latest renewal. A new leader, or one
+ * that was suspended, restarts every TTL. No lease expires early because of another node's clock.
  */
 export class LeaseKeeper {
   readonly #watched = new Map<string, Watched>();
   #checkedAt = -Infinity;
 
-  /** Measures the time of every lease anew. Must be called when this node gains or loses the leadership. */
+  /** Restarts every lease's TTL. Must be called when this node gains or loses leadership. */
   reset(): void {
     this.#watched.clear();
   }

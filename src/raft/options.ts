@@ -45,7 +45,7 @@ const TICK_MS_MIN = 5;
  */
 const TICKS_PER_ELECTION = 32;
 
-/** The options that are times, converted to ticks of the core. */
+/** The timing options, converted to the core's ticks. */
 export interface Ticks {
   readonly tickMs: number;
   readonly electionTicks: number;

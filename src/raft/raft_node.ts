@@ -1,6 +1,6 @@
 /**
- * One node's part in Raft. This class connects the other parts of this folder: it passes messages between
- * the links and this node's member, and does the pending work at the end of each turn of the event loop.
+ * A node's Raft component. This class connects the other parts of this folder: it passes messages between the
+ * links and this node's member, and does the pending work at the end of each turn of the event loop.
  * README.md explains the parts.
  */
 import type { Clock, Timer } from "../lib/clock.ts";
@@ -55,8 +55,8 @@ export interface RaftNodeContext {
    */
   readonly expected: () => Expectation;
   /**
-   * The witness that votes for two nodes: the nodeId of a witness process, or a function that opens the store
-   * with the witness's record, for example in Redis. Default: no witness.
+   * The tie-breaking witness of a two-node cluster: the nodeId of a witness process, or a function that opens
+   * the store with the witness's record, for example in Redis. Default: no witness.
    */
   readonly witness?: string | (() => Records) | undefined;
 }
@@ -245,7 +245,7 @@ export class RaftNode implements LinkService, RaftPart {
   }
 
   /**
-   * Removes a node from the members. The node can join again when it is restarted. Rejects with `not-found`,
+   * Removes a node from the cluster. The node can join again when it is restarted. Rejects with `not-found`,
    * `no-leader`, `timeout`, `aborted` or `not-running`.
    */
   async removeNode(nodeId: string, options: WaitOptions = {}): Promise<void> {
@@ -253,9 +253,9 @@ export class RaftNode implements LinkService, RaftPart {
   }
 
   /**
-   * Prepares the cluster for this node's stop: hands over the leadership. If this node has no storage on
-   * disk, also removes it from the members, because it will return as a new member. The last voter stays a
-   * member. Takes at most four seconds and never rejects.
+   * Prepares the cluster for this node's shutdown by handing over leadership. A node without disk storage is
+   * also removed from the cluster, because it will return as a new member. The last voter is never removed.
+   * Takes at most four seconds and never rejects.
    */
   async leave(): Promise<void> {
     await this.#requests.leave();
@@ -421,7 +421,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.events.emit("leaderchange", { leaderId: null, term: 0 });
   }
 
-  /** Explains why this node has no leader to ask; undefined if it has one. */
+  /** Returns the reason why no leader is available; undefined if one is. */
   #obstacle(): string | undefined {
     if (this.#state !== "running") return whyNotRunning(this.#state === "new");
     return this.#membership.obstacle() ??

@@ -20,8 +20,8 @@ export interface ClaimsOptions {
 }
 
 /**
- * The claims that this node makes, and those that it knows of its peers. Calls listeners when the winner of an
- * id changes.
+ * This node's own claims and its replicas of the peers' claims. Notifies listeners when the winning claim on
+ * an id changes.
  */
 export class Claims {
   readonly table: ClaimTable;
@@ -43,12 +43,12 @@ export class Claims {
     this.#logger = logger;
   }
 
-  /** The number of this node's latest change, and the digest of its claims after that change. */
+  /** The sequence number of this node's latest change, and the digest of its claims after that change. */
   get state(): OwnerState {
     return { number: this.log.number, digest: this.table.digestOf(this.self) };
   }
 
-  /** Claims `id` for this node. The claim wins against all claims that this node knows. */
+  /** Claims `id` for this node, overriding all claims on it that this node has seen. */
   put(id: string, handle: number, value = ""): void {
     const { table, self } = this;
     let stamp = this.stamps.next();
@@ -89,7 +89,7 @@ export class Claims {
     try {
       call();
     } catch (thrown) {
-      this.#logger.error("a callback of a replicated table threw an error", {
+      this.#logger.error("a replicated table's callback threw an error", {
         callback: name,
         reason: reasonOf(thrown),
       });

@@ -4,7 +4,7 @@ import { FRAME_BYTES_MAX, LOG_BYTES_MAX, LOG_FRAMES_MAX } from "./options.ts";
 import { EntriesWriter } from "./wire.ts";
 
 export interface LogFrame {
-  /** The numbers of the first and the last change in the frame. */
+  /** The sequence numbers of the first and the last change in the frame. */
   readonly first: number;
   readonly last: number;
   readonly bytes: Bytes;
@@ -20,11 +20,14 @@ export class ChangeLog {
   readonly #frames = new Deque<LogFrame>();
   readonly #writer = new EntriesWriter();
   #bytes = 0;
-  /** The number of the first change in the frame that is being written, or 0 if no frame is being written. */
+  /**
+   * The sequence number of the first change in the frame that is being written, or 0 if no frame is being
+   * written.
+   */
   #openFirst = 0;
   #number = 0;
 
-  /** The number of the latest change. */
+  /** The sequence number of the latest change. */
   get number(): number {
     return this.#number;
   }

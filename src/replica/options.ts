@@ -2,25 +2,22 @@
 
 /** Milliseconds between two heartbeats. A heartbeat contains the digest of this node's claims. */
 export const HEARTBEAT_MS = 2_000;
-/** When a frame has reached this many bytes, it gets no more entries. Its last entry may make it longer. */
+/** A frame is sealed once it reaches this many bytes. Its last entry may exceed the limit. */
 export const FRAME_BYTES_MAX = 32_768;
-/** While this many bytes wait on the control lane of a session, a table sends no more to that peer. */
+/** Replication to a peer pauses while this many bytes are queued on the session's control lane. */
 export const LANE_PENDING_BYTES_MAX = 262_144;
-/**
- * If a peer could not be sent all changes at once, this node tries to send the rest after this many
- * milliseconds.
- */
+/** The delay before sending the remaining changes to a peer whose lane was congested, in ms. */
 export const BEHIND_POLL_MS = 20;
 /**
- * How many bytes of changes are stored for peers that still need them: enough for about 200,000
+ * The maximum number of bytes that the change log retains for lagging peers: enough for about 200,000
  * registrations. A peer that needs older changes gets a snapshot of all claims.
  */
 export const LOG_BYTES_MAX = 8_388_608;
-/** How many frames of changes are stored for peers that still need them. */
+/** The maximum number of frames that the change log retains for lagging peers. */
 export const LOG_FRAMES_MAX = 4_096;
 /**
- * How many unfinished snapshots of one peer are stored. If there are more, the claims of the oldest ones are
- * dropped.
+ * The maximum number of unfinished snapshots kept per peer. Beyond it, the claims from the oldest snapshots
+ * are dropped.
  */
 export const UNFINISHED_SNAPSHOTS_MAX = 8;
 /**

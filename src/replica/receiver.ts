@@ -22,7 +22,7 @@ export class ClaimReceiver {
   readonly #claims: Claims;
   readonly #logger: Logger;
   readonly #stats: ReplicationStats;
-  /** The number of the last change that was applied. Undefined before the first snapshot. */
+  /** The sequence number of the last change that was applied. Undefined before the first snapshot. */
   #number: number | undefined;
   #inSnapshot = false;
   #requested = false;
@@ -30,7 +30,7 @@ export class ClaimReceiver {
   #failures = 0;
   /** How many heartbeats to ignore before the next request for a snapshot. */
   #heartbeatsToIgnore = 0;
-  /** The number of the change that the peer has asked this node to confirm. 0 if there is none. */
+  /** The sequence number of the change that the peer has asked this node to confirm. 0 if there is none. */
   #toConfirm = 0;
 
   constructor(session: Session, port: number, claims: Claims, logger: Logger, stats: ReplicationStats) {
@@ -94,7 +94,10 @@ export class ClaimReceiver {
     this.#confirmLater();
   }
 
-  /** Confirms the change that the peer asked for, unless a snapshot must arrive first. */
+  /**
+   * Sends the confirmation that the peer requested, if the change has been applied and no snapshot is
+   * pending.
+   */
   #confirmLater(): void {
     const number = this.#toConfirm;
     if (number === 0 || this.#inSnapshot || this.#requested || (this.#number ?? 0) < number) return;
@@ -108,7 +111,7 @@ export class ClaimReceiver {
       this.#failures = this.#heartbeatsToIgnore = 0;
       return;
     }
-    // If the digests differ even after a snapshot, further snapshots are requested less and less often.
+    // Backs off between snapshot requests if the digests still differ after a snapshot.
     if (this.#heartbeatsToIgnore > 0) this.#heartbeatsToIgnore--;
     else this.#requestSnapshot(`after change ${state.number} the peer has ${state.digest.count} entries`);
   }
@@ -118,7 +121,7 @@ export class ClaimReceiver {
     if (this.#requested || this.#inSnapshot) return;
     this.#requested = true;
     this.#stats.repairs++;
-    this.#logger.warn("entries of a peer are missing or wrong: requesting a snapshot", {
+    this.#logger.warn("the replica of a peer's claims is out of sync: requesting a snapshot", {
       peer: this.#session.nodeId,
       reason,
     });

@@ -14,7 +14,7 @@ import { decodeFrame, encodeFrame, type ReplicaFrame } from "./wire.ts";
 interface ReplicationPeer {
   readonly sender: ClaimSender;
   readonly receiver: ClaimReceiver;
-  /** The peer has applied this node's changes up to this number. */
+  /** The sequence number of this node's latest change that the peer has confirmed. */
   confirmed: number;
   isSuspect: boolean;
 }
@@ -157,7 +157,7 @@ export class Replication {
     this.#waitNoLonger(session, Infinity);
   }
 
-  /** Handles a frame of a peer. Throws `malformed` if the frame is invalid. */
+  /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
   frame(session: Session, bytes: Bytes): void {
     const frame: ReplicaFrame = decodeFrame(bytes);
     const peer = this.#peers.get(session);
@@ -185,8 +185,8 @@ export class Replication {
   }
 
   /**
-   * Sends each peer the changes that it does not have yet. If too much data waits on a peer's lane, sends the
-   * rest later.
+   * Sends each peer the changes that it does not have yet. If a peer's lane is congested, sends the rest
+   * later.
    */
   flush(): void {
     const { log } = this.#claims;

@@ -21,12 +21,12 @@ export class ClaimSender {
   readonly #port: number;
   readonly #claims: Claims;
   readonly #stats: ReplicationStats;
-  /** The number of the last change that was sent. */
+  /** The sequence number of the last change that was sent. */
   #number = 0;
   /** The rest of the snapshot that is being sent. */
   #snapshot: IterableIterator<Claim> | undefined;
   #snapshotWanted = true;
-  /** The number of the change that the peer was last asked to confirm. */
+  /** The sequence number of the change that the peer was last asked to confirm. */
   #toConfirm = 0;
 
   constructor(session: Session, port: number, claims: Claims, stats: ReplicationStats) {
@@ -36,7 +36,10 @@ export class ClaimSender {
     this.#stats = stats;
   }
 
-  /** The number of the last change that was sent. The peer does not need earlier changes from the log. */
+  /**
+   * The sequence number of the last change that was sent. The peer does not need earlier changes from the
+   * log.
+   */
   get number(): number {
     return this.#number;
   }
@@ -47,8 +50,8 @@ export class ClaimSender {
   }
 
   /**
-   * Sends as many frames as may wait on the lane. Returns whether the peer has now been sent everything. Call
-   * `ChangeLog.seal()` first.
+   * Sends frames until the lane's backlog reaches `LANE_PENDING_BYTES_MAX`. Returns whether the peer has now
+   * been sent everything. Call `ChangeLog.seal()` first.
    */
   pump(): boolean {
     const { log } = this.#claims;

@@ -20,7 +20,7 @@ import type { Claim } from "./wire.ts";
 import { IdIndex, NONE } from "./id_index.ts";
 
 /**
- * Stands for the node that makes claims: this node, or a peer during one session. Compare owners by identity,
+ * Represents a node that makes claims: this node, or a peer during one session. Compare owners by identity,
  * not by nodeId.
  */
 export interface Owner {
@@ -42,7 +42,7 @@ interface Generation {
 interface Sweep {
   next: number;
   readonly end: number;
-  /** The indexes of the dropped generations that no slot refers to after this pass. */
+  /** The indexes of the dropped generations that this pass frees. */
   readonly dead: readonly number[];
 }
 
@@ -72,8 +72,8 @@ export class ClaimTable {
   #sweep: Sweep | undefined;
   #recount: Recount | undefined;
 
-  // The index of these arrays is the slot. A handle has 47 bits and is stored in two parts. In a free slot
-  // the id is "", and `#handleLow` is the next free slot plus one.
+  // These arrays are indexed by slot. A handle has 47 bits and is stored in two parts. In a free slot the id
+  // is "", and `#handleLow` is the next free slot plus one.
   readonly #ids: string[] = [];
   #generationOf = new Uint16Array(SLOTS_AT_FIRST);
   #handleLow = new Uint32Array(SLOTS_AT_FIRST);
@@ -147,7 +147,7 @@ export class ClaimTable {
     return slot;
   }
 
-  /** Returns the slot of the claim of `owner` on `id`, or NONE. The claim need not be the winner. */
+  /** Returns the slot of `owner`'s claim on `id`, or NONE. The claim need not be the winner. */
   claim(owner: Owner, id: string): number {
     let slot = this.#heads.find(id);
     while (slot !== NONE && this.#generationAt(slot)?.owner !== owner) slot = this.#next(slot);
@@ -208,8 +208,8 @@ export class ClaimTable {
   }
 
   /**
-   * Returns the claims of `owner`. Claims may be added and removed during the iteration. The iteration then
-   * returns all claims that stay, but perhaps not those that are added.
+   * Iterates over the claims of `owner`. The table may change during the iteration: claims that exist
+   * throughout are always yielded, but new claims may be missed.
    */
   *claimsOf(owner: Owner): IterableIterator<Claim> {
     if (this.countOf(owner) === 0) return;
@@ -221,8 +221,8 @@ export class ClaimTable {
   }
 
   /**
-   * Stores a claim of `owner` on `id`. Replaces an earlier claim of the same owner. Returns whether the winner
-   * changed, which means that it has another owner or handle than before.
+   * Stores `owner`'s claim on `id`, replacing its earlier one. Returns whether the owner or handle of the
+   * winning claim changed.
    */
   put(owner: Owner, id: string, handle: number, stamp: number, value = ""): boolean {
     const generation = owner.generations.at(-1);
@@ -233,7 +233,7 @@ export class ClaimTable {
       this.#heads.set(id, slot);
       return true;
     }
-    // If the former winner was dropped, the listeners do not know it yet. So any new winner counts as a
+    // If the previous winner was dropped, listeners have not been notified yet, so any new winner counts as a
     // change.
     const isDropped = this.#generationAt(head) === undefined;
     const before = isDropped ? undefined : { owner: this.ownerAt(head), handle: this.handleAt(head) };

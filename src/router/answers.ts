@@ -4,7 +4,7 @@ import { CONTROL, MESSAGES, type Session } from "../link/contract.ts";
 import { ROUTER_PORT } from "./contract.ts";
 import { encodeAnswers, encodeClientReply, type Run } from "./frames.ts";
 
-/** The most runs (groups of equal answers) in one frame. A run takes 11 bytes. */
+/** The maximum number of runs (groups of equal answers) in one frame. A run takes 11 bytes. */
 const RUNS_MAX = 4_096;
 
 /**
@@ -20,8 +20,8 @@ export class Answers {
   }
 
   /**
-   * Adds an answer. `code` is an index of OUTCOMES or a value of RUN. If `code` is an outcome, `number` is
-   * the number of the answered call. Otherwise, `RUN` explains the meaning of `number`.
+   * Queues an answer. `code` is an index into OUTCOMES or a value of RUN. For an outcome, `number` identifies
+   * the answered call. For other codes, see `RUN`.
    */
   push(code: number, number: number): void {
     const last = this.#runs.at(-1);
@@ -35,8 +35,8 @@ export class Answers {
   }
 
   /**
-   * Sends a client's reply to the caller, for call `number`. Returns undefined if the reply was sent, and
-   * otherwise the outcome of the call.
+   * Forwards a client's reply to call `number` to the calling node. Returns undefined on success, or the
+   * call's outcome if the reply cannot be sent.
    */
   reply(number: number, data: ReplyData): Outcome | undefined {
     const frame = encodeClientReply(number, data);

@@ -15,8 +15,8 @@ import { Delivery } from "./delivery.ts";
 import { isCloseCode } from "./frames.ts";
 
 /**
- * Checks a message and its options, and returns the delivery. `wants` says what the client has to do with the
- * message. By default, this depends on the option `acknowledge`.
+ * Checks a message and its options, and returns the delivery. `wants` is the response expected from the
+ * client. Its default depends on the `acknowledge` option.
  */
 export function deliveryOf(
   data: string | Uint8Array,

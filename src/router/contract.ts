@@ -12,13 +12,13 @@ import { MESSAGE_BYTES_MAX_DEFAULT, TIMER_MS_MAX } from "../lib/limits.ts";
 
 export type { Published };
 
-/** The number that marks the router's messages on the links. It is not a TCP port. */
+/** The link port (not a TCP port) for the router's messages. */
 export const ROUTER_PORT = 2;
 
-/** The number that marks the publisher's messages on the links. It is not a TCP port. */
+/** The link port (not a TCP port) for the publisher's messages. */
 export const PUBLISHER_PORT = 7;
 
-/** The number that marks the requests between nodes on the links. It is not a TCP port. */
+/** The link port (not a TCP port) for requests between nodes. */
 export const NODE_REQUESTS_PORT = 8;
 
 /** The options for sending one message. */
@@ -49,7 +49,7 @@ export interface DeliverOptions {
 export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
 
 /**
- * Waits until this node knows the other nodes. Calls resolve in order, each with the time left of its
+ * Waits until this node has discovered its peers. Calls resolve in order, each with the remainder of its
  * `timeoutMs`, or with undefined if none was given. Rejects with `timeout`, `aborted` or `not-running`.
  *
  * Pass `timeoutMs` only if the application has set it: waiting for one unresponsive node would use up the
@@ -65,13 +65,15 @@ export interface RouterOptions {
    */
   readonly messageBytesMax: number;
   /**
-   * How many bytes of messages to one node may wait on the calling node. Messages wait while the lane is full
-   * or their clients are slow. Further messages end with the outcome `backpressure`.
+   * The maximum number of bytes that the calling node queues per target node. Messages are queued while the
+   * lane is full or their recipients are slow. Beyond the limit, messages get the outcome `backpressure`.
    */
   readonly waitingBytesMax: number;
   /** How long the owner remembers the `messageId` of a message that has arrived, in milliseconds. */
   readonly rememberMs: number;
-  /** How many messages the owner remembers at most. It forgets the oldest first. */
+  /**
+   * The maximum number of message ids that the owner keeps for deduplication. The oldest are evicted first.
+   */
   readonly rememberedMessagesMax: number;
 }
 
@@ -83,9 +85,9 @@ export const ROUTER_DEFAULTS: RouterOptions = {
   rememberedMessagesMax: 100_000,
 };
 
-/** What the router of this node is working on. All values are 0 when the router is idle. */
+/** The router's pending work. All values are 0 when the router is idle. */
 export interface InFlight {
-  /** The number of connections for which this node has messages that have no outcome yet. */
+  /** The number of connections for which this node has pending messages. */
   readonly connections: number;
   /** How many calls were passed to peers and are not answered yet. */
   readonly calls: number;
@@ -94,8 +96,8 @@ export interface InFlight {
 }
 
 /**
- * What the client has to do with a message: `nothing`, `acknowledge` it, or `reply` to it. Only SDK clients can
- * do the last two. Frames contain the index of a value, so add new values at the end.
+ * The response that a message requires from the client. Only SDK clients can `acknowledge` or `reply`. Frames
+ * contain the index of a value, so add new values at the end.
  */
 export const WANTS = ["nothing", "acknowledge", "reply"] as const;
 export type Wants = typeof WANTS[number];
@@ -103,13 +105,13 @@ export type Wants = typeof WANTS[number];
 /** The longest `messageId`, in bytes of UTF-8. */
 export const MESSAGE_ID_BYTES_MAX = 64;
 /**
- * How many connections one frame can address. For more connections, the message is sent in several frames.
+ * The maximum number of target connections per frame. A message with more targets is sent in several frames.
  */
 export const FRAME_TARGETS_MAX = 65_536;
 /** The longest `timeoutMs`. It fits into 32 bits, and the timers of every runtime support it. */
 export const TIMEOUT_MS_MAX: number = TIMER_MS_MAX;
 /**
- * How many requests to close connections may be in flight to one node. Further requests are rejected with
+ * The maximum number of close requests in flight to one node. Further requests are rejected with
  * `backpressure`.
  */
 export const CLOSE_REQUESTS_MAX = 10_000;

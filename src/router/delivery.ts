@@ -29,15 +29,15 @@ export type Answer = Outcome | "held";
 export type Done = (answer: Answer, reply?: ReplyData) => void;
 
 /**
- * Brings calls to the owner of their connections. There are two kinds: `PeerCalls` for a peer, and
- * `LocalDelivery` for this node's own connections.
+ * Transports calls to the node that owns their target connections. There are two kinds: `PeerCalls` for a
+ * peer, and `LocalDelivery` for this node's own connections.
  */
 export interface Carrier {
   /** The nodeId of the owner. */
   readonly nodeId: string;
-  /** Limits how many bytes of messages for that owner wait on this node. */
+  /** Limits the bytes that this node queues for the owner. */
   readonly budget: ByteBudget;
-  /** Must be called when a call has ended before its answer. A late answer is then ignored. */
+  /** Must be called when a call ends before its answer arrives. A late answer is then ignored. */
   forget(call: Call): void;
   /**
    * Calls `listener` once, when the owner accepts messages for the slow connection `handle` again, or when
@@ -90,8 +90,8 @@ export class Delivery implements Message {
   }
 
   /**
-   * The message for one of this node's own sockets. Bytes in shared memory are copied, since sockets do not
-   * accept them.
+   * The payload to write to a local socket. Bytes in shared memory are copied, since sockets do not accept
+   * them.
    */
   get data(): string | Bytes {
     return this.#text ?? unshared(this.payload);
@@ -139,7 +139,7 @@ export class Call {
    * answered it yet.
    */
   state: "new" | "waiting" | "carried" = "new";
-  /** The number of this call among all calls of this node. A connection gets its messages in this order. */
+  /** The call's node-wide sequence number. A connection gets its messages in this order. */
   order = 0;
   /** The outcome if the deadline passes while the call waits. It says why the call was not sent. */
   unsent: Outcome = "timeout";
@@ -150,7 +150,7 @@ export class Call {
   starts = false;
   /** The number that identifies the call in the peer's answer. -1 if the call was not sent. */
   number = -1;
-  /** How many bytes of `budget` the call uses while it waits. */
+  /** The bytes charged to `budget` while the call is queued. */
   charged = 0;
   budget: ByteBudget | undefined = undefined;
 

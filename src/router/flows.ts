@@ -19,7 +19,7 @@ type Blocked =
   | "writable";
 
 /**
- * The calls of this node to one connection that have no outcome yet. A flow keeps them in order:
+ * This node's pending calls to one connection. A flow keeps them in order:
  * - All calls in flight were sent to the same owner with the same handle, and the lane keeps their order.
  * - Some calls were not delivered and must be sent again. They wait until no call is in flight, and are then
  *   sent before all later ones.
@@ -36,7 +36,7 @@ class Flow {
   handle = 0;
   blocked: Blocked | undefined = undefined;
   /**
-   * Whether `held` answers must not block the flow again. If a client is slow, its owner answers `held` to
+   * True if further `held` answers must not block the flow. If a client is slow, its owner answers `held` to
    * every call in flight, but later sends only one `writable`. So only the first `held` blocks the flow, and
    * it sets this field. Giving up a call in flight sets it too, because the first `held` may have been the
    * answer to that call, and `writable` may already have been sent. `restart()` clears the field.
@@ -81,7 +81,7 @@ class Flow {
     (this.#waiting ??= new Set()).add(call);
   }
 
-  /** Keeps a call, to send it again. The call was in flight and has certainly not arrived. */
+  /** Requeues an in-flight call that is known not to have been delivered. */
   takeBack(call: Call): void {
     (this.#returned ??= new Set()).add(call);
   }
@@ -112,8 +112,8 @@ export type UndeliveredListener = (connectionId: string, outcome: Outcome, nodeI
 
 /**
  * The part of the router that runs on the calling node. Sends each call to the owner of its connection, in
- * the order of the calls. Sends a call again if it has certainly not arrived. Gives every call its outcome,
- * at the latest when its deadline passes.
+ * the order of the calls. Retries calls that are known not to have been delivered. Gives every call its
+ * outcome, at the latest when its deadline passes.
  */
 export class Flows {
   /** How many calls have ended with each outcome. */
@@ -125,13 +125,13 @@ export class Flows {
   readonly #peers: ReadonlyMap<string, PeerCalls>;
   readonly #clock: Clock;
   readonly #deadlines: Deadlines<Delivery>;
-  /** Limits how many bytes of messages wait for connections whose owner is unknown. */
+  /** Limits the bytes queued for connections whose owner is unknown. */
   readonly #unplaced: ByteBudget;
   readonly #flows = new Map<string, Flow>();
   #order = 0;
   #stopped = false;
 
-  /** `peers` must have the `PeerCalls` of each connected peer, by nodeId. */
+  /** `peers` must map each connected peer's nodeId to its `PeerCalls`. */
   constructor(
     directory: Directory,
     local: LocalDelivery,
@@ -151,15 +151,12 @@ export class Flows {
     directory.onRouteChange((connectionId) => this.#routeChanged(connectionId));
   }
 
-  /** How many connections have calls without an outcome. */
+  /** The number of connections with pending calls. */
   get size(): number {
     return this.#flows.size;
   }
 
-  /**
-   * How many bytes of messages wait for this node's own connections, and for connections whose owner is
-   * unknown.
-   */
+  /** The bytes queued for local connections and for connections whose owner is unknown. */
   get waitingBytes(): number {
     return this.#local.budget.used + this.#unplaced.used;
   }
@@ -203,8 +200,8 @@ export class Flows {
 
   /**
    * Decides where to send a new call. If a peer owns the connection, returns the `PeerCalls` to which the
-   * caller must pass the call. Returns undefined if the call was sent to this node's own connection, was
-   * queued or has ended.
+   * caller must pass the call. Returns undefined if the call was sent to a local connection, was queued or
+   * has ended.
    */
   #place(call: Call): PeerCalls | undefined {
     call.order = this.#order++;
@@ -257,8 +254,8 @@ export class Flows {
   }
 
   /**
-   * Marks a call as in flight. Sends it to this node's own connection, or returns the `PeerCalls` to which
-   * the caller must pass it.
+   * Marks a call as in flight. Sends it to a local connection, or returns the `PeerCalls` to which the caller
+   * must pass it.
    */
   #carry(call: Call, flow: Flow, route: Route): PeerCalls | undefined {
     call.state = "carried";
@@ -276,8 +273,8 @@ export class Flows {
   }
 
   /**
-   * Sends a call to one of this node's own connections that has no flow. Opens a flow only if the call does
-   * not get its outcome immediately.
+   * Sends a call to a local connection that has no flow. Opens a flow only if the call does not settle
+   * synchronously.
    */
   #sendLocally(call: Call, route: Route): undefined {
     call.carrier = this.#local;
@@ -302,7 +299,7 @@ export class Flows {
     if (early !== undefined) this.answered(call, early);
   }
 
-  /** Sends as many waiting calls of a flow as possible. */
+  /** Sends as many of a flow's queued calls as possible. */
   #advance(flow: Flow): void {
     if (flow.advancing || this.#stopped) return;
     flow.advancing = true;
@@ -374,13 +371,16 @@ export class Flows {
     else if (flow.inFlight === 0) this.#advance(flow);
   }
 
-  /** Returns the nodeId of the node that has or had the connection of a call, or null if it is unknown. */
+  /**
+   * Returns the id of the node that owns, or last owned, the call's target connection. Returns null if that
+   * node is unknown.
+   */
   #nodeOf({ carrier, connectionId }: Call): string | null {
     const latest = carrier ?? this.#flows.get(connectionId)?.carrier;
     return latest?.nodeId ?? this.#directory.lookup(connectionId)?.nodeId ?? null;
   }
 
-  /** Puts a call back into its flow, to send it again. Only for calls that have certainly not arrived. */
+  /** Requeues a call in its flow. Only for calls that are known not to have been delivered. */
   #retry(call: Call, why: "held" | "not-found" | "unsent"): void {
     const flow = this.#flows.get(call.connectionId);
     const { carrier } = call;
@@ -415,7 +415,9 @@ export class Flows {
     });
   }
 
-  /** Asks the peers which of them has the connection of a flow. The flow must have no calls in flight. */
+  /**
+   * Asks the peers which of them owns the flow's target connection. The flow must have no calls in flight.
+   */
   #ask(flow: Flow): void {
     flow.blocked = "lookup";
     const heard = (route: Route | undefined): void => {

@@ -34,7 +34,7 @@ const RUN_BYTES = 11;
 const CLOSE_BYTES = 15;
 const REPLY_BYTES = 7;
 
-/** The flag of text messages. */
+/** The flag bit that marks a text message. */
 const TEXT = 1;
 
 /** The codes in an answers frame that are not outcomes. (The code of an outcome is its index in OUTCOMES.) */
@@ -74,12 +74,12 @@ export interface MessageHeader {
   readonly remainingMs: number;
 }
 
-/** Returns how many bytes a message frame takes at most besides its payload. */
+/** Returns the maximum size of a message frame excluding its payload, in bytes. */
 export function messageOverheadBytes(targets: number): number {
   return HEADER_BYTES + targets * TARGET_BYTES + MESSAGE_ID_BYTES_MAX;
 }
 
-/** Encodes a message frame. `first` is the number of the first target. */
+/** Encodes a message frame. `first` is the sequence number of the first target. */
 export function encodeMessage(
   header: MessageHeader,
   first: number,
@@ -161,7 +161,7 @@ export function decodeClientReply(frame: Bytes): { number: number; data: ReplyDa
   return { number: take(frame, 1, 6), data: reply.data };
 }
 
-/** One answer to `count` calls or close requests, numbered from `first` on. */
+/** An answer shared by `count` consecutive calls or close requests, starting at number `first`. */
 export interface Run {
   /** An index of OUTCOMES or a value of RUN. */
   readonly code: number;

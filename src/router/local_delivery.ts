@@ -10,7 +10,7 @@ import type { Answer, Carrier, Done, Message } from "./delivery.ts";
 import { asText, type CloseRequest, type MessageFrame, RUN } from "./frames.ts";
 import { RememberedMessages } from "./remembered_messages.ts";
 
-/** Outdated entries of `#holds` are only removed if it has at least this many entries. */
+/** `#holds` is swept for stale entries only once it reaches this size. */
 const SWEEP_SIZE_MIN = 1_024;
 
 /** The peers whose messages to one slow connection were not accepted. Only used with the policy `wait`. */
@@ -38,7 +38,7 @@ export class LocalDelivery implements Carrier {
   /** For each slow connection, by its handle: the peers whose messages were not accepted. */
   readonly #holds = new Map<number, Hold>();
   #sweepSize = SWEEP_SIZE_MIN;
-  /** By the handle of a slow connection: the callback that resumes this node's own flow to it. */
+  /** Maps a slow connection's handle to the callback that resumes this node's flow to that connection. */
   readonly #waitingFlows = new Map<number, () => void>();
 
   constructor(
@@ -66,8 +66,7 @@ export class LocalDelivery implements Carrier {
       bytes: frame.payload.byteLength,
       messageId: frame.messageId,
       wants: frame.wants,
-      // This node does not know how long the frame was on its way, so the message's remaining time counts
-      // from the arrival of the frame.
+      // The frame's transit time is unknown, so the remaining time is measured from its arrival.
       remainingMs: frame.remainingMs,
     };
     let next = frame.first;

@@ -35,14 +35,14 @@ import { deliveryOf } from "./checks.ts";
 import type { DeliverOptions, Joined, RouterOptions } from "./contract.ts";
 import { asText } from "./frames.ts";
 
-/** How many requests to one node may wait for a reply. Further ones are rejected with `backpressure`. */
+/** The maximum number of requests in flight to one node. Further ones are rejected with `backpressure`. */
 const UNANSWERED_MAX = 10_000;
 const TOPIC_BYTES_MAX = 256;
 const ERROR_BYTES_MAX = 65_536;
 
 /**
- * How many refused topics are remembered per peer. Beyond that, a request without a handler gets an `error`
- * frame instead of a `refusal`.
+ * The maximum number of refused topics remembered per peer. Beyond that, a request without a handler gets an
+ * `error` frame instead of a `refusal`.
  */
 const REFUSED_TOPICS_MAX = 1_000;
 
@@ -63,7 +63,7 @@ export interface NodeRequestsContext {
   readonly joined: Joined;
 }
 
-/** A request that was checked. */
+/** A validated request. */
 interface Question {
   readonly topic: string;
   readonly data: string | Bytes;
@@ -91,7 +91,7 @@ export class NodeRequests implements LinkService {
   readonly #waiting = new Map<string, number>();
   readonly #writer = new ByteWriter();
 
-  /** Registers itself with the links, which must not have started. */
+  /** Registers this service with the links. Must run before the links start. */
   constructor(context: NodeRequestsContext) {
     this.#context = context;
     this.#replies = new Requests(context.clock, UNANSWERED_MAX);
@@ -174,7 +174,7 @@ export class NodeRequests implements LinkService {
     return replies;
   }
 
-  /** Checks a request. Copies the bytes, because the application may modify `data` after the call. */
+  /** Validates a request. Copies the bytes, because the application may modify `data` after the call. */
   #question(topic: string, data: string | Uint8Array, options: NodeRequestOptions): Question {
     checkTopic(topic);
     const { clock, options: defaults } = this.#context;
@@ -204,7 +204,7 @@ export class NodeRequests implements LinkService {
     this.#peers.set(session.nodeId, { queue, unhandled: new Set(), refused: new Set() });
   }
 
-  /** Handles a frame of a peer. Throws `malformed` if the frame is invalid. */
+  /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
   frame(session: Session, lane: Lane, frame: Bytes): void {
     const reader = new ByteReader(frame, "a request between nodes");
     const form = reader.byte();
@@ -291,7 +291,7 @@ export class NodeRequests implements LinkService {
     const handler = this.#handlers.get(topic);
     const reply = await replyOf(handler && (() => handler(data, { nodeId })), (thrown) => {
       const fields = { topic, from: nodeId, ...describeThrown(thrown) };
-      this.#context.logger.error("the handler of a node's request failed", fields);
+      this.#context.logger.error("a node request handler failed", fields);
     });
     return reply instanceof Uint8Array ? new Uint8Array(reply) : reply;
   }
@@ -337,7 +337,7 @@ export class NodeRequests implements LinkService {
   }
 }
 
-/** Sends a request or a reply. Returns the error for the caller if that is impossible. */
+/** Queues a request or a reply for sending. On failure, returns the error to report to the requester. */
 function sendOrExplain(queue: FrameQueue, frame: Frame, nodeId: string): FlotillaError | undefined {
   if (queue.send(frame)) return undefined;
   const bytes = frame.head.byteLength + frame.payload.byteLength;
@@ -346,7 +346,7 @@ function sendOrExplain(queue: FrameQueue, frame: Frame, nodeId: string): Flotill
   return bytes > frameBytesMax
     ? new FlotillaError(
       "too-large",
-      `${action}: ${bytes} bytes are more than the nodes accept (${frameBytesMax})`,
+      `${action}: ${bytes} bytes exceed the frame size limit (${frameBytesMax})`,
     )
     : new FlotillaError("backpressure", `${action}: too much data is waiting to be sent`);
 }

@@ -13,7 +13,7 @@ import { encodeMessage, messageOverheadBytes, RUN, type Run } from "./frames.ts"
 /** Calls that belong to one delivery and wait together until the lane accepts them. */
 interface Group {
   readonly calls: readonly Call[];
-  /** How many of the calls still wait. */
+  /** The number of calls in this group that are still queued. */
   open: number;
 }
 
@@ -32,8 +32,8 @@ export class PeerCalls implements Carrier {
   readonly #sent = new Map<number, Call>();
   #next = 0;
   /**
-   * The listeners of flows that wait until the peer accepts messages for a slow connection again, by the
-   * connection's handle.
+   * Maps a slow connection's handle to the callback that resumes its flow once the peer accepts messages for
+   * the connection again.
    */
   readonly #holds = new Map<number, () => void>();
   readonly #queue = new Set<Group>();

@@ -49,7 +49,7 @@ export const EVERYONE = "";
 /** The longest name of an audience, in bytes of UTF-8. */
 const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
-/** How many publications to one node may wait for an answer. Further ones are not sent to that node. */
+/** The maximum number of unanswered publications per node. Further ones are not sent to that node. */
 const UNANSWERED_MAX = 10_000;
 /** How many milliseconds a publication waits before it checks again whether there is memory for it. */
 const PAUSE_MS = 1;
@@ -57,12 +57,12 @@ const PAUSE_MS = 1;
 /** The result for a node that has dropped a publication for all its connections, or has not answered. */
 const UNCONFIRMED: Published = { connections: 0, unknown: 1 };
 
-/** Who publishes a message: one of this node's connections, or this node itself. */
+/** The sender of a publication: a local connection, or this node itself. */
 export type Sender = Pick<MessageInfo, "connectionId" | "userId">;
 
 const SERVER: Sender = { connectionId: null, userId: null };
 
-/** Who gets a message, and who has sent it. */
+/** The recipients and the sender of a message. */
 export interface Address {
   readonly audience: string;
   /** The id of a connection that does not get the message. */
@@ -84,17 +84,17 @@ export interface PublisherContext {
   readonly receivers: (audience: string) => Iterable<Receiver>;
   /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
   readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
-  /** The memory that messages may take while they wait for the clients of this node. */
+  /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly clock: Clock;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
-  /** Resolves when this node knows the other nodes. Publications wait for it. */
+  /** Resolves when this node has discovered its peers. Publications wait for it. */
   readonly joined: Joined;
 }
 
 export class Publisher implements LinkService {
   readonly #context: PublisherContext;
-  /** The answers of other nodes to publications. Each answer is the result for one node. */
+  /** Tracks the publications that await a peer's answer. Each answer is that peer's delivery result. */
   readonly #answers: Requests<Published>;
   /** By nodeId. */
   readonly #peers = new Map<string, FrameQueue>();
@@ -109,7 +109,7 @@ export class Publisher implements LinkService {
   #lastNumber = 0;
   #stopped = false;
 
-  /** Registers itself with the links, which must not have started. */
+  /** Registers the publisher with the links. Must run before the links start. */
   constructor(context: PublisherContext) {
     this.#context = context;
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
@@ -197,7 +197,8 @@ export class Publisher implements LinkService {
     const peer = this.#peers.get(nodeId);
     if (peer === undefined) return UNCONFIRMED;
     let frame: Frame | undefined;
-    // The default number 0 is for a suspected node. No request has that number, so the answer is ignored.
+    // Publications to a suspected node use request number 0. It matches no pending request, so the node's
+    // answer is ignored.
     const send = (number = 0): void => {
       this.#writer.byte(text ? 1 : 0);
       this.#writer.varint(number);
@@ -228,7 +229,7 @@ export class Publisher implements LinkService {
     this.#peers.set(session.nodeId, new FrameQueue(session, PUBLISHER_PORT, waitingBytesMax));
   }
 
-  /** Handles a frame of a peer. Throws `malformed` if the frame is invalid. */
+  /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
   frame(session: Session, lane: Lane, payload: Bytes): void {
     if (lane === CONTROL) {
       const reader = new ByteReader(payload, "the answer to a publication");
@@ -282,9 +283,9 @@ export class Publisher implements LinkService {
   // --- To this node's own connections ---
 
   /**
-   * Gives a message to the outboxes of an audience. Returns how many of them have accepted it. Returns a
-   * promise if the message has to wait for memory, or for an earlier message that is still waiting. Drops the
-   * message if too many bytes wait.
+   * Queues a message in the audience's outboxes and returns how many accepted it. Returns a promise if the
+   * message has to wait for memory, or for an earlier message that is still waiting. Drops the message if the
+   * backlog is too large.
    */
   #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
     const { bytes } = copies;
@@ -301,8 +302,7 @@ export class Publisher implements LinkService {
   }
 
   /**
-   * Gives a message to the outboxes. While the memory for clients is full, waits for room, but only until
-   * `deadline`.
+   * Queues a message in the outboxes. If client memory is full, waits for room until `deadline`.
    *
    * This memory may be full even if every client reads fast. Sockets send most messages at the end of the turn
    * of the event loop, so the copies for all connections are in memory until then.
@@ -346,7 +346,7 @@ function refusal(code: "not-running" | "aborted" | "too-large", why: string): Fl
   return new FlotillaError(code, `cannot send a message to many connections: ${why}`);
 }
 
-/** The forms in which the clients of this node get one message. Each form is made only once. */
+/** The encodings of one message for plain clients and SDK clients. Each is created only once. */
 class Copies {
   readonly data: string | Bytes;
   /** The length of the message as UTF-8. */

@@ -3,7 +3,7 @@ import { arrived, type Outcome } from "../lib/outcome.ts";
 import type { RouterOptions } from "./contract.ts";
 import type { Answer } from "./delivery.ts";
 
-/** How many retries of one message may wait for the result of the first attempt. */
+/** The maximum number of retries per message that can wait for the result of the first attempt. */
 const RETRIES_MAX = 64;
 
 /** One call that sends a message with a `messageId`. */

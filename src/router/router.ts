@@ -25,7 +25,7 @@ import { decodeClientReply, decodeControl, decodeMessage, encodeClose, RUN, type
 import { LocalDelivery } from "./local_delivery.ts";
 import { PeerCalls } from "./peer_calls.ts";
 
-/** Why a client has not replied, by the outcome of the request. */
+/** Maps a failed request's outcome to the explanation in its error message. */
 const NO_REPLY: Readonly<Record<Exclude<Outcome, "delivered" | "acknowledged">, string>> = {
   "not-found": "no node has the connection",
   "closed": "it closed before it replied",
@@ -68,7 +68,7 @@ export class ClusterRouter implements LinkService {
   readonly #closes: Requests<boolean>;
   #stopped = false;
 
-  /** Registers the router with the links, so the links must not have started. */
+  /** Registers the router with the links. Must run before the links start. */
   constructor({ links, directory, clock, options }: RouterContext) {
     this.#directory = directory;
     this.#clock = clock;
@@ -231,8 +231,8 @@ export class ClusterRouter implements LinkService {
 
   /**
    * Called when a message that this node has sent did not arrive at a connection, or may not have arrived. A
-   * message to ten connections can cause ten calls. `nodeId` is the node that has or had the connection, or
-   * null if that node is unknown.
+   * message to ten connections can cause ten calls. `nodeId` is the node that owns, or last owned, the
+   * connection, or null if that node is unknown.
    */
   set onUndelivered(listener: UndeliveredListener) {
     this.#flows.onUndelivered = listener;
@@ -275,7 +275,7 @@ export class ClusterRouter implements LinkService {
     this.#peers.set(session.nodeId, peer);
   }
 
-  /** Handles a frame of a peer. If the frame is invalid, throws `malformed` and ignores all of it. */
+  /** Handles a frame from a peer. If the frame is invalid, throws `malformed` and ignores all of it. */
   frame(session: Session, lane: Lane, payload: Bytes): void {
     const peer = this.#peer(session);
     if (peer === undefined || this.#stopped) return;

@@ -17,7 +17,7 @@ import { openStandard, type ServerWebSocket } from "./sockets/standard_sockets.t
 const CONNECTING = 0;
 
 /**
- * The options of `acceptor()`. The limits for connections do not apply, because the application accepts the
+ * The options of `acceptor()`. Connection limits do not apply, because the application accepts the
  * connections.
  */
 export interface AcceptorOptions extends ClientOptions, ClientHandlers {}

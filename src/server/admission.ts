@@ -17,13 +17,13 @@ const RANDOM_ID_BYTES = 16;
 // --- Origins of web pages ---
 
 /**
- * Which pages may connect although the option `origins` does not list them: pages of the nodes' public URLs,
- * and pages whose `Origin` has the same host as the `Host` header.
+ * The web pages that may connect without being listed in `origins`: those served from a node's public URL,
+ * and those whose `Origin` host matches the `Host` header.
  */
 export interface OwnPages {
   /** The public URLs of all nodes. */
   readonly urls: readonly string[];
-  /** Whether pages of loopback names such as `localhost` may connect. */
+  /** Whether pages served from loopback hosts such as `localhost` may connect. */
   readonly loopbackAllowed: boolean;
   /**
    * Whether the `Host` header may have any name. Otherwise it must be a loopback name, because an attacker can
@@ -83,7 +83,7 @@ export type Admission =
      * node.
      */
     readonly ownId: boolean;
-    /** What `authenticate` has returned. */
+    /** The identity returned by `authenticate`. */
     readonly identity: Identity;
     /** Whether the connectionId is new and random, so that it does not identify the client. */
     readonly hasRandomId: boolean;
@@ -120,7 +120,10 @@ export async function identify(
 
 const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt"];
 
-/** Admits a client with the identity that the application has given it, unless the identity is null or wrong. */
+/**
+ * Admits a client under the identity supplied by the application. Refuses the client if the identity is null
+ * or invalid.
+ */
 export function admissionOf(identity: Identity | null, wished: string | null, serving: Serving): Admission {
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
   // In JavaScript, an application may return a boolean instead of an identity. `false` probably means that it
@@ -178,7 +181,7 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
   return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
 }
 
-/** Returns what is wrong with the userId or the channels of an identity, or undefined. */
+/** Validates an identity's userId and channels. Returns a description of the problem, or undefined. */
 function problemOf({ userId, channels = {} }: Identity): string | undefined {
   if (userId !== undefined && !isConnectionId(userId)) {
     return `userId ${shown(userId)} must be ${CONNECTION_ID_RULE}`;

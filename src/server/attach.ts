@@ -41,7 +41,7 @@ export interface HttpServer {
   shouldUpgradeCallback?(incoming: IncomingMessage): boolean;
 }
 
-/** What `attach()` has added to a server. */
+/** The handle returned by `attach()`, used to detach the cluster from the server. */
 export interface Attachment {
   /** Closes all sockets of the cluster with 1001, and leaves all further requests to the application. */
   close(): Promise<void>;
@@ -49,8 +49,8 @@ export interface Attachment {
 
 /**
  * Accepts clients and other nodes at the port of a `node:http` server that the application has started, for
- * example with Express or Fastify. Only takes the WebSockets for `path` and for the cluster's `channelName`. The
- * application gets all other requests, as before.
+ * example with Express or Fastify. Handles only WebSocket upgrades for `path` and for the cluster's
+ * `channelName`. The application gets all other requests, as before.
  *
  * @example
  * ```ts
@@ -150,11 +150,11 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
 }
 
 /**
- * Sees each request to a server before the application does. If a function returns true, it has taken the
+ * Sees each request to a server before the application does. If a function returns true, it has handled the
  * request, and the application does not get it.
  */
 interface Interceptor {
-  /** Whether `upgrade()` takes a request for `url`. */
+  /** Whether `upgrade()` handles requests for `url`. */
   wants(url: string | undefined): boolean;
   upgrade(...args: Parameters<NodeHandlers["upgrade"]>): boolean;
   request(...args: Parameters<NodeHandlers["request"]>): boolean;
@@ -163,8 +163,8 @@ interface Interceptor {
 const interceptors = new WeakMap<HttpServer, Interceptor[]>();
 
 /**
- * Shows events of the server to `interceptor` before the listeners of the application. An ordinary listener would
- * not be enough: other WebSocket servers refuse every upgrade whose path they do not know.
+ * Passes the server's events to `interceptor` before the application's listeners see them. An ordinary
+ * listener would not be enough: other WebSocket servers refuse every upgrade whose path they do not know.
  */
 function intercept(server: HttpServer, interceptor: Interceptor): void {
   const known = interceptors.get(server);

@@ -1,4 +1,4 @@
-/** Finds out from which address a client has connected, also behind reverse proxies. */
+/** Determines a client's address, even behind reverse proxies. */
 import { ipNumber, type IpRange, ipRange } from "../lib/ip_address.ts";
 
 /**
@@ -14,7 +14,7 @@ export interface RemoteAddress {
   readonly loopback: boolean;
 }
 
-/** Proxies usually connect from such addresses: this machine, private networks and link-local addresses. */
+/** The address ranges that proxies usually connect from: loopback, private and link-local. */
 const NEARBY = [
   "127.0.0.0/8",
   "10.0.0.0/8",
@@ -27,7 +27,7 @@ const NEARBY = [
   "fe80::/10",
 ].flatMap((range) => ipRange(range) ?? []);
 
-/** The proxies that a server trusts to name its clients: see `ListenOptions.trustProxy`. */
+/** The proxies that a server trusts to report client addresses: see `ListenOptions.trustProxy`. */
 export class Proxies {
   readonly #trusted: readonly IpRange[];
   readonly #possible: readonly IpRange[];
@@ -40,7 +40,7 @@ export class Proxies {
   /**
    * Returns the client for which a proxy has forwarded a request. Each proxy appends to the header the
    * address of whoever sent it the request. The client is therefore the last address that is not a trusted
-   * proxy. The client may have invented all addresses before that one.
+   * proxy. The client may have forged all addresses before that one.
    */
   clientOf(sender: RemoteAddress, headers: Headers): RemoteAddress {
     if (!isIn(this.#trusted, sender.address)) return sender;

@@ -20,7 +20,7 @@ interface Wish {
   requests: number;
 }
 
-/** What one client does in channels. */
+/** Handles one client's channel requests, such as subscribing and publishing. */
 export class ClientChannels {
   readonly #serving: Serving;
   readonly #connectionId: string;
@@ -31,14 +31,16 @@ export class ClientChannels {
    * memory.
    */
   #publishChecks: Map<string, Promise<unknown>> | undefined;
-  /** By channel: resolves when the next request for the members may start. Undefined until the client asks. */
+  /**
+   * Per channel, a promise that resolves when the next member-list request may start. Created on first use.
+   */
   #listings: Map<string, Promise<void>> | undefined;
   /** Undefined until the client leaves a channel, to save memory. */
   #leaves: RecentLeaves | undefined;
   #hasEnded = false;
   /**
-   * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Does not
-   * have the channels to which the application has added the client.
+   * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
+   * channels to which the application has added the client.
    */
   readonly #subscribed = new Map<string, Wish>();
 
@@ -55,7 +57,7 @@ export class ClientChannels {
     this.#rights = new ClientRights(serving, authorize, connectionId, identity);
   }
 
-  /** Answers a request of an SDK client about channels. Rejects with the error that the client gets. */
+  /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
   async answer({ topic, data }: RequestFrame): Promise<string> {
     const { channels } = this.#serving;
     switch (topic) {
@@ -79,7 +81,7 @@ export class ClientChannels {
       case TOPIC.members:
         return await this.#membersInTurn(textOf(data));
       default:
-        throw new FlotillaError("unsupported", `this node does not know requests with the topic ${topic}`);
+        throw new FlotillaError("unsupported", `this node does not support the request topic ${topic}`);
     }
   }
 
@@ -117,8 +119,8 @@ export class ClientChannels {
   }
 
   /**
-   * Subscribes the client if it may do that. If the latest call for a channel fails, the client is not subscribed,
-   * even if it was before.
+   * Subscribes the client if it is authorized. If the latest call for a channel fails, the client is not
+   * subscribed, even if it was before.
    */
   async subscribe(channel: string, presence = false): Promise<void> {
     // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
@@ -175,7 +177,8 @@ export class ClientChannels {
     const earlier = [...this.#subscribed];
     const added = this.#rights.renew(identity).filter((channel) => !this.#subscribed.has(channel))
       .map((channel) => [channel, this.#wishFor(channel)] as const);
-    // The added channels come last, because they may only fit when other subscriptions have ended.
+    // Subscribes to the added channels last: they may fit within the subscription limit only after revoked
+    // subscriptions have ended.
     for (const wishes of [earlier, added]) {
       await Promise.all(wishes.map(([channel, wish]) => this.#enterOrRevoke(channel, wish)));
     }
@@ -211,5 +214,5 @@ export class ClientChannels {
 
 function textOf(data: string | Bytes): string {
   if (typeof data === "string") return data;
-  throw new FlotillaError("malformed", "cannot answer a request about a channel: its data are not text");
+  throw new FlotillaError("malformed", "cannot answer a channel request: its payload must be text");
 }

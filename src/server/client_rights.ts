@@ -5,24 +5,24 @@ import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
 
-/** How many rights of one client are remembered. A right allows one action in one channel. */
+/** The maximum number of rights cached per client. A right allows one action in one channel. */
 const RIGHTS_MAX = 4_096;
 
 type Action = ChannelAccess["action"];
 
-/** What one client may do in channels. Asks `authorize`, and remembers what it has allowed. */
+/** Checks one client's channel permissions. Calls `authorize` and caches the rights that it grants. */
 export class ClientRights {
   readonly #serving: Serving;
   readonly #authorize: RouteOptions["authorize"];
   readonly #connectionId: string;
   #identity: Identity;
-  /** What the client may do, by action and channel. The oldest entry comes first. */
+  /** The client's cached rights, by action and channel, oldest first. */
   readonly #rights = new Map<string, Promise<MemberOptions>>();
-  /** How many times rights were taken back. */
+  /** Incremented whenever rights are revoked. */
   #revocations = 0;
   /** How many times the client has sent new credentials. */
   #renewals = 0;
-  /** The channels that the identity lists. The client may subscribe there. */
+  /** The channels listed in the client's identity. Subscribing to them needs no `authorize` call. */
   #given: Map<string, MemberOptions>;
 
   constructor(
@@ -42,7 +42,7 @@ export class ClientRights {
     return this.#identity.userId ?? null;
   }
 
-  /** Takes back all rights in one channel. */
+  /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     this.#given.delete(channel);
     this.#revocations++;
@@ -51,7 +51,7 @@ export class ClientRights {
     }
   }
 
-  /** Takes back the rights of the old identity. Returns the channels that only the new identity lists. */
+  /** Revokes the rights of the old identity. Returns the channels that only the new identity lists. */
   renew(identity: Identity): string[] {
     const earlier = givenBy(this.#identity);
     this.#identity = identity;
@@ -67,7 +67,7 @@ export class ClientRights {
    * `handler-failed`.
    */
   async check(action: Action, channel: string): Promise<MemberOptions> {
-    // The client may have sent anything in place of a name.
+    // The channel name is untrusted input and may not be a string.
     checkChannelName(channel);
     const key = keyOf(action, channel);
     for (;;) {

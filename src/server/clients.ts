@@ -104,12 +104,12 @@ export function socketOptions({ isSdk, messageBytesMax }: Arrival): UpgradeOptio
   return { messageBytesMax: sdkMessageBytesMax(messageBytesMax), heartbeat: HEARTBEAT };
 }
 
-/** What the application does with the messages of clients. */
+/** The application's handlers for client messages and requests. */
 export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "concurrency" | "authorize">;
 
 /**
- * Returns the function that admits a client when its socket has opened. `identifyAgain` is called for the new
- * credentials of an SDK client. Without it, the client has to connect again when its credentials expire.
+ * Returns the function that admits a client when its socket has opened. `identifyAgain` authenticates an SDK
+ * client's renewed credentials. Without it, the client has to reconnect when its credentials expire.
  */
 export function opener(
   cluster: ServedCluster,
@@ -151,7 +151,7 @@ function pagesOfNodes(cluster: ServedCluster): string[] {
   );
 }
 
-/** How a client has connected. */
+/** The details of a client's handshake. */
 export interface Arrival {
   readonly url: string;
   readonly headers: Headers;
@@ -298,10 +298,7 @@ class Client implements ConnectionSink {
     this.#socket.terminate();
   }
 
-  /**
-   * Handles one WebSocket message: a message of the application or, from SDK clients, also a frame about a
-   * stream.
-   */
+  /** Handles one WebSocket message: an application message, or a stream frame from an SDK client. */
   received(data: string | Bytes): unknown {
     if (this.envelope === undefined) return this.#message(data);
     if (typeof data === "string" || data[0] === KIND.message) {
@@ -319,8 +316,8 @@ class Client implements ConnectionSink {
   }
 
   /**
-   * Calls `onMessage` when it is the message's turn. Returns a promise if the message has to wait or takes
-   * time, so that the socket can limit how much data waits. Frames about streams do not wait.
+   * Passes messages to `onMessage` in order. Returns a promise if the message is queued or handled
+   * asynchronously, so that the socket can apply backpressure. Stream frames bypass the queue.
    */
   #message(data: string | Uint8Array<ArrayBuffer>): unknown {
     const { onMessage } = this.#options;
@@ -350,7 +347,7 @@ class Client implements ConnectionSink {
     if (result === undefined) {
       throw new FlotillaError(
         "closed",
-        "cannot handle a message: an earlier message of the client has failed",
+        "cannot handle a message: an earlier message from this client failed",
       );
     }
     if (result.status === "rejected") throw result.reason;
@@ -362,8 +359,8 @@ class Client implements ConnectionSink {
   }
 
   /**
-   * Counts a message of an SDK client, and closes the socket if the message is too long. The socket's own limit
-   * is higher, so that all frames fit.
+   * Counts a message from an SDK client, and closes the socket if the message is too long. The socket's own
+   * limit is higher, to allow for framing overhead.
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
@@ -414,8 +411,8 @@ class Client implements ConnectionSink {
   }
 
   /**
-   * Subscribes the client to the channels of its identity and to those that its URL names. Closes the socket if
-   * that is not allowed.
+   * Subscribes the client to the channels listed in its identity and its URL. Closes the socket if a
+   * subscription fails.
    */
   async enter(names: readonly string[]): Promise<void> {
     const given = Object.keys(this.#identity.channels ?? {});

@@ -12,7 +12,7 @@
  * `hosting()` for `Deno.serve` and `Bun.serve`, and `acceptor()` for sockets that are open already. From
  * `exchange()` or `OpenSockets` on, the path is the same.
  *
- * The limits for clients (`limits.ts`): `ConnectionLimiter` refuses clients, `Pace` holds back those that send
+ * The limits for clients (`limits.ts`): `ConnectionLimiter` refuses clients, `Pace` throttles those that send
  * too fast, and `UnfinishedMessages` closes those that do not finish their messages.
  */
 import type { Bytes } from "../lib/bytes.ts";
@@ -40,18 +40,18 @@ export interface UpgradeOptions {
   /** The subprotocol to answer with. It must be one that the client offers. */
   readonly protocol?: string | undefined;
   /**
-   * A message that shows an SDK client that the server is alive. It is sent while the server does not read the
-   * pings of the client, because the client sends too fast.
+   * A message that shows an SDK client that the server is alive. It is sent while the client is throttled,
+   * since the server then does not read the client's pings.
    */
   readonly heartbeat?: Bytes | undefined;
-  /** Whether the other end is a node of the cluster, to which `ListenOptions.limits` do not apply. */
+  /** Whether the remote end is a cluster node. Nodes are exempt from `ListenOptions.limits`. */
   readonly isNode?: boolean | undefined;
 }
 
-/** What the listener adds to each request. */
+/** The context that the listener attaches to each request. */
 export interface RequestContext {
   readonly remote: RemoteAddress;
-  /** Whether the connection uses TLS that ends in this process. */
+  /** Whether this process terminates TLS for the connection. */
   readonly usesTls: boolean;
   /** Whether the listener is bound to a loopback address, so that other machines cannot reach it directly. */
   readonly loopbackOnly: boolean;
@@ -120,7 +120,7 @@ export interface ListenOptions {
   readonly tls?: TlsFiles | undefined;
 }
 
-/** The options of `listen()` that also apply to the clients of servers that the application has started. */
+/** The `listen()` options that also apply when the application runs its own server. */
 export type ClientOptions = Pick<ListenOptions, "heartbeatTimeoutMs" | "limits" | "trustProxy">;
 
 /** ClientOptions with all defaults applied. */
@@ -134,7 +134,7 @@ export interface ClientSettings {
   readonly messageBytesMax: number;
 }
 
-/** What `exchange()` needs to know about a server. */
+/** The server settings that `exchange()` uses. */
 export interface ExchangeSettings extends ClientSettings {
   readonly fetch: ListenOptions["fetch"];
   readonly refuse: ListenOptions["refuse"];
@@ -153,7 +153,7 @@ export interface ListenSettings extends ExchangeSettings {
 
 /** The running server of an adapter. */
 export interface AdapterServer {
-  /** The port that was opened, also if `ListenSettings.port` is 0. */
+  /** The bound port, assigned by the operating system if `ListenSettings.port` is 0. */
   readonly port: number;
   /** See `Listener.close()`. Called once. */
   close(): Promise<void>;
@@ -162,7 +162,7 @@ export interface AdapterServer {
 /** A running server. */
 export interface Listener {
   readonly hostname: string;
-  /** The port that was opened, also if `ListenOptions.port` is 0. */
+  /** The bound port, assigned by the operating system if `ListenOptions.port` is 0. */
   readonly port: number;
   /** `http://host:port` or `https://host:port`, as this machine reaches the server. */
   readonly url: string;

@@ -6,7 +6,7 @@ import { errorResponse } from "./errors.ts";
 import type { Serving } from "./serving.ts";
 import { type HttpContext, requestContext } from "./upgrade.ts";
 
-/** The headers in which proxies name themselves or the sender of a request. */
+/** Matches the headers that proxies add to forwarded requests. */
 const PROXY_HEADER = /^(forwarded|via|x-real-ip|x-forwarded-.+)$/;
 
 /**

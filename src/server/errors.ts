@@ -23,7 +23,7 @@ const STATUS_OF_CODE: Readonly<Record<ErrorCode, number>> = {
   "timeout": 504,
 };
 
-/** The status of a response that reports one delivery. */
+/** The HTTP status for each delivery outcome. */
 export const STATUS_OF_OUTCOME: Readonly<Record<Outcome, 200 | 403 | 404 | 410 | 413 | 503 | 504>> = {
   "delivered": 200,
   "acknowledged": 200,

@@ -13,17 +13,18 @@ import type { Identity, Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The shortest pause between two requests for new credentials, in ms. If the credentials expire too soon for
- * this pause, the client is not asked again.
+ * The minimum interval between two requests for new credentials, in ms. If the credentials expire too soon to
+ * allow this interval, the client is not asked again.
  */
 const RENEW_MS_MIN = 20;
 /**
- * How many requests for new credentials a client may answer late. It gets about 12 in the last minute before its
- * credentials expire. Each answer restarts the checks of `authorize`, so many answers could put off a refusal.
+ * The maximum number of outstanding renewal requests that a client may still answer. A client receives about
+ * 12 in the last minute before its credentials expire. Each answer restarts the `authorize` checks, so
+ * without a limit the client could delay being refused.
  */
 const UNANSWERED_MAX = 16;
 
-/** How a client was admitted, and for how long. */
+/** An admitted client's identity and expiry time, and the data needed to renew its credentials. */
 export interface Authorization {
   readonly connectionId: string;
   /** When the client's credentials expire, in ms since the Unix epoch. */
@@ -52,10 +53,7 @@ export class Expiry implements SocketEvents {
   readonly #serving: Pick<Serving, "clock" | "countRejection">;
   #expiresAt: number;
   #timer: Timer | undefined;
-  /**
-   * How many requests for new credentials the client has not answered. It does not answer if its `query`
-   * fails.
-   */
+  /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
   #ended = false;
 
@@ -113,7 +111,7 @@ export class Expiry implements SocketEvents {
     });
   }
 
-  /** Does nothing if the credentials are refused: the client may have better ones when it is asked again. */
+  /** Ignores rejected credentials: the client may send valid ones in response to the next renewal request. */
   async #renew(query: Readonly<Record<string, string>>): Promise<void> {
     const { connectionId, identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);

@@ -1,4 +1,4 @@
-/** Lets the routes of a node accept WebSockets in an app that `Deno.serve` or `Bun.serve` serves. */
+/** Lets a node's routes accept WebSockets in an app served by `Deno.serve` or `Bun.serve`. */
 import { FlotillaError } from "../lib/errors.ts";
 import { isLoopback } from "../lib/loopback.ts";
 import type { StandardWebSocket } from "../lib/standard_socket.ts";
@@ -13,7 +13,7 @@ import { pathOf } from "./sockets/plain_path.ts";
 import { openStandard } from "./sockets/standard_sockets.ts";
 import { type HttpContext, requestContext, setRequestContext } from "./upgrade.ts";
 
-/** What `Deno.serve` passes to its handler. */
+/** The connection info that `Deno.serve` passes to its handler. */
 interface DenoInfo {
   readonly remoteAddr: { readonly hostname?: string; readonly port?: number };
 }
@@ -27,7 +27,7 @@ interface DenoGlobals {
   };
 }
 
-/** What `Bun.serve` passes to its handler. */
+/** The server object that `Bun.serve` passes to its handler. */
 interface BunServer extends BunUpgrader {
   readonly hostname: string;
   readonly port: number;
@@ -46,7 +46,7 @@ interface Host {
 /** The clusters that accept clients through `attach()`. */
 const attached = new WeakSet<ServedCluster>();
 
-/** Notes whether a cluster accepts clients through `attach()`. */
+/** Records whether a cluster accepts clients through `attach()`. */
 export function setAttached(cluster: ServedCluster, isAttached: boolean): void {
   if (isAttached) attached.add(cluster);
   else attached.delete(cluster);
@@ -151,7 +151,7 @@ function isDenoInfo(env: unknown): env is DenoInfo {
   return typeof env === "object" && env !== null && "remoteAddr" in env && !("flotilla" in env);
 }
 
-/** Hono allows apps to get the server itself as their `env`, or an object that contains the server. */
+/** Extracts Bun's server from Hono's `env`, which is either the server itself or an object containing it. */
 function bunServerOf(env: unknown): BunServer | undefined {
   if (!("Bun" in globalThis) || typeof env !== "object" || env === null) return undefined;
   const server = "server" in env ? env.server : env;

@@ -5,33 +5,38 @@ import { checkOptions, type OptionRules, whole } from "../lib/option_rules.ts";
  * The limits for the clients of a server: how many may connect, and how much they may send. `false` switches a
  * limit off.
  *
- * The limits for each address do not apply to addresses that may belong to a proxy, because all clients of a
- * proxy share its address. An address may belong to a proxy if `trustProxy` contains it or, without that
- * option, if it is a loopback or private address.
+ * Per-address limits do not apply to addresses that may belong to a proxy, because all clients of a proxy
+ * share its address. An address may belong to a proxy if `trustProxy` contains it or, without that option, if
+ * it is a loopback or private address.
  */
 export interface ServerLimits {
   /**
-   * How many clients may be connected. All others get the status 503. The default is about 70% of the file
-   * descriptors that are free when the server starts. Higher values have the same effect as the default. Where
-   * the server cannot count the free descriptors, there is no limit by default: on other systems than Linux,
-   * and on Deno without `--allow-all`.
+   * The maximum number of connected clients. Further clients get status 503. The default is about 70% of the
+   * file descriptors that are free when the server starts. Higher values have the same effect as the default.
+   * Where the server cannot count the free descriptors, there is no limit by default: on systems other than
+   * Linux, and on Deno without `--allow-all`.
    *
    * On Bun, the default is also low enough that unfinished messages of all clients fit into half of the
-   * memory, because `unfinishedBytes` cannot work there. This does not apply to a `Bun.serve` of the
-   * application: its `maxPayloadLength` decides how long messages may be.
+   * memory, because `unfinishedBytes` cannot work there. This does not apply to the application's own
+   * `Bun.serve`: its `maxPayloadLength` decides how long messages may be.
    */
   readonly connections?: number | false | undefined;
-  /** How many clients may be connected from one address. All others get the status 429. Default 1,000. */
+  /** The maximum number of connected clients per address. Further clients get status 429. Default 1,000. */
   readonly connectionsPerAddress?: number | false | undefined;
-  /** How many clients may connect from one address in a second. All others get the status 429. Default 100. */
+  /**
+   * The maximum number of new connections per second from one address. Further clients get status 429.
+   * Default 100.
+   */
   readonly newConnectionsPerSecond?: number | false | undefined;
   /**
-   * How many messages a second each client may send. If a client sends faster, the server reads the client's
-   * messages later. An overloaded server reads fewer messages than this, but at least a hundredth of this
-   * number. Default 10,000.
+   * The maximum number of messages per second from each client. The server throttles a faster client by
+   * delaying its messages. Under overload, the server lowers the limit, but never below 1% of this value.
+   * Default 10,000.
    */
   readonly messagesPerSecond?: number | false | undefined;
-  /** How many bytes a second each client may send. Works like `messagesPerSecond`. Default 16 MiB. */
+  /**
+   * The maximum number of bytes per second from each client. Works like `messagesPerSecond`. Default 16 MiB.
+   */
   readonly bytesPerSecond?: number | false | undefined;
   /**
    * The longest message from a client, in bytes. A longer message closes the connection with 1009. At most 64
@@ -39,8 +44,8 @@ export interface ServerLimits {
    */
   readonly messageBytes?: number | undefined;
   /**
-   * How many bytes of unfinished messages may be in memory. When there are more, the client with the oldest
-   * unfinished message is closed with 1008. Has no effect on Bun. Default 128 MiB.
+   * The memory limit for unfinished (partially received) messages, in bytes. When it is exceeded, the client
+   * with the oldest unfinished message is closed with 1008. Has no effect on Bun. Default 128 MiB.
    *
    * While a client sends a message, either the next 16 KiB or the end of the message must arrive within
    * `heartbeatTimeoutMs`. On Bun, the whole message must arrive within that time.

@@ -16,21 +16,21 @@ import {
 } from "./upgrade.ts";
 
 /**
- * How many refusals are logged and explained to the refused node: a few at once, and then one a minute. The
- * explanation is the close reason of a socket, because most runtimes do not reveal why an upgrade was
- * refused. All other refused nodes get the status 403, which costs less.
+ * The rate limit for logging refusals and explaining them to the refused node: a small burst, then one per
+ * minute. The explanation is the close reason of a socket, because most runtimes do not reveal why an upgrade
+ * was refused. All other refused nodes get the status 403, which costs less.
  */
 const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
 /**
- * How many handshakes of strangers (who do not know the cluster's secret) may reach the route: a few at once,
- * and then one a second. Further strangers are refused before routing, which takes much less processor time.
- * Without this limit, nodes of this cluster would have to wait behind the strangers, and their attempts to
- * connect would time out.
+ * The rate limit for routing handshakes from strangers (callers without the cluster's secret): a small burst,
+ * then one per second. Further strangers are refused before routing, which takes much less CPU time. Without
+ * this limit, nodes of this cluster would have to wait behind the strangers, and their attempts to connect
+ * would time out.
  */
 const ROUTED_STRANGERS = { burst: EXPLANATIONS.burst, perSecond: 1 };
 /**
- * How long a message of a refused node may be, in bytes. Such messages can arrive until the node has noticed
- * that its socket closes.
+ * The maximum size of a message from a refused node, in bytes. The node may keep sending until it notices
+ * that its socket is closing.
  */
 const UNREAD_BYTES_MAX = 65_536;
 
@@ -96,7 +96,10 @@ export function refuseStrangers(cluster: ServedCluster): ListenOptions["refuse"]
   };
 }
 
-/** Returns why somebody who offers `protocol` cannot be a node of this cluster, or undefined if they can. */
+/**
+ * Returns the reason to refuse a node that offers the subprotocol `protocol`, or undefined if the node may
+ * connect.
+ */
 function whyStranger(
   { serving: { secured, dev } }: ServedCluster,
   acceptor: SocketAcceptor,

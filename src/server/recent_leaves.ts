@@ -5,14 +5,14 @@ const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
 
 /**
- * Slows down a client that joins and leaves a channel again and again. With presence, each join and leave is a
+ * Throttles a client that repeatedly joins and leaves a channel. With presence, each join and leave is a
  * message to all nodes and members, and members with a slow network would be closed with 4008.
  */
 export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
   /** How often the client has left each channel in this period. */
   readonly #counts = new Map<string, number>();
-  /** Runs until the period ends. */
+  /** Fires at the end of the current period. */
   #timer: Timer | undefined;
   #pause: PromiseWithResolvers<void> | undefined;
 

@@ -5,7 +5,7 @@ import { FlotillaError } from "../lib/errors.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;
-/** How many bytes the remembered replies may take. The oldest are forgotten first. */
+/** The maximum total size of cached replies, in bytes. The oldest are evicted first. */
 const REMEMBERED_BYTES_MAX = 33_554_432;
 /** Each reply takes about this much memory in addition to its bytes. */
 const OVERHEAD_BYTES = 512;

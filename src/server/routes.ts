@@ -161,9 +161,9 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
 }
 
 /**
- * Returns the problems of a node that can still serve its clients. The status stays 200 despite these
- * problems, because a restart or another node would not help. The warnings are public, so the details are
- * only in `/api/cluster`.
+ * Returns warnings about problems that do not stop the node from serving clients. The status stays 200
+ * despite these problems, because a restart or another node would not help. The warnings are public, so the
+ * details are only in `/api/cluster`.
  */
 function warningsOf(cluster: ServedCluster): { readonly warnings?: readonly string[] } {
   if (!cluster.running || cluster.view().raft.storageFault === null) return {};

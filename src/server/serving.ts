@@ -11,7 +11,7 @@ import type { SocketAcceptor } from "../transport.ts";
 import type { RemoteAddress } from "./contract.ts";
 
 /**
- * What `serve()` and `flotillaRoutes()` need from a node, in addition to the `Cluster` that applications use.
+ * The internal node interface that `serve()` and `flotillaRoutes()` use in addition to the public `Cluster`.
  */
 export interface Serving {
   /** Whether the cluster has a secret. Without one, other nodes can connect only with `dev`. */
@@ -32,7 +32,7 @@ export interface Serving {
   readonly logger: Logger;
   /**
    * Must be called when the server listens on `port`. `usesTls` says whether clients must use `wss:` there.
-   * If other nodes connect at a port of their own, `forNodes` describes that port.
+   * If other nodes connect at a separate port, `forNodes` describes that port.
    */
   listening(port: number, usesTls?: boolean, forNodes?: { port: number; usesTls: boolean }): void;
   /**
@@ -46,7 +46,7 @@ export interface Serving {
    * slow clients.
    */
   makeRoomForClient(): boolean;
-  /** Handles a frame of an SDK client about its streams. @throws FlotillaError `malformed` */
+  /** Handles a stream frame from an SDK client. @throws FlotillaError `malformed` */
   clientFrame(connectionId: string, frame: Bytes): void;
   /**
    * Waits for `frame`, the reply to a request, and sends it to the SDK client on `sink`. Until then, the client
@@ -55,11 +55,11 @@ export interface Serving {
    */
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
   /**
-   * Must be called for each message of a client that is not handled at once. A node that shuts down waits until
-   * `handled` settles.
+   * Must be called for each client message that is handled asynchronously. Shutdown waits until `handled`
+   * settles.
    */
   handling(handled: Promise<unknown>): void;
-  /** The channels, as the clients of this node use them. */
+  /** The channel operations performed on behalf of this node's clients. */
   readonly channels: Pick<Channels, "subscribe" | "unsubscribe" | "revoke" | "publish" | "members" | "list">;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;
@@ -76,8 +76,8 @@ export interface Identity {
   /** The id of the client's connection. Default: a random id. */
   readonly connectionId?: string;
   /**
-   * The user to whom the connection belongs, with the same rules as for a connectionId. `cluster.user()` reaches
-   * all connections of a user. Default: none.
+   * The id of the connection's user, in the same format as a connectionId. `cluster.user()` reaches all
+   * connections of a user. Default: none.
    */
   readonly userId?: string;
   /**
@@ -85,21 +85,21 @@ export interface Identity {
    * `{ "room:42": { info: { name: "Ann" } } }`. `authorize` is not asked about them.
    */
   readonly channels?: Readonly<Record<string, MemberOptions>>;
-  /** Names and values that describe the client. The node that has the connection stores them. */
+  /** Key-value pairs that describe the client. They are stored on the node that owns the connection. */
   readonly tags?: Readonly<Record<string, string>>;
   /**
-   * The time at which the client's credentials expire, in milliseconds since the Unix epoch, for example `1_000
-   * * exp` of a JSON Web Token. The connection is closed with 4001 at this time, unless an SDK client has sent
-   * new credentials before. `authenticate` checks the new credentials: it is called again with the request of
-   * the handshake, in which only the query is new. From then on, the `expiresAt` of the new identity applies.
-   * Default: the credentials do not expire.
+   * The time at which the client's credentials expire, in milliseconds since the Unix epoch, for example
+   * `1_000 * exp` of a JSON Web Token. The connection is closed with 4001 at this time, unless an SDK client
+   * has sent new credentials before. `authenticate` checks the new credentials: it is called again with the
+   * original handshake request and the updated query. From then on, the `expiresAt` of the new identity
+   * applies. Default: the credentials do not expire.
    */
   readonly expiresAt?: number;
 }
 
-/** What a client wants to do in a channel: see `RouteOptions.authorize`. */
+/** A channel action that a client requests: see `RouteOptions.authorize`. */
 export interface ChannelAccess {
-  /** What `authenticate` has returned for the client, with its connectionId. */
+  /** The identity that `authenticate` returned, plus the client's connectionId. */
   readonly identity: Identity & { readonly connectionId: string };
   readonly kind: "channel";
   /** The name of the channel. */
@@ -109,8 +109,8 @@ export interface ChannelAccess {
 }
 
 /**
- * What a token of the HTTP API allows. `read`: all GET requests. `send`: only sending messages and streams.
- * `all`: every request.
+ * The scope of an HTTP API token. `read`: all GET requests. `send`: only sending messages and streams. `all`:
+ * every request.
  */
 export type ApiRight = "read" | "send" | "all";
 
@@ -131,28 +131,28 @@ export interface RouteOptions {
     remote: RemoteAddress,
   ) => Identity | null | Promise<Identity | null>;
   /**
-   * Decides whether a client may subscribe to a channel, publish in it, or know its members. Returns true or
-   * false. To allow `subscribe`, it can also return `{ info }`, which others then see of the member. The
-   * server remembers what this function has allowed until the client has new credentials, or until
-   * `channel.remove()` removes the client from the channel. The client is also refused if the function returns
-   * anything else, throws, or takes more than 10 s. If it throws or takes too long while it checks a
-   * subscription for new credentials, the connection closes with 1011, and the SDK reconnects. Default: clients
-   * may do nothing in channels, unless the cluster has the option `dev`.
+   * Decides whether a client may subscribe to a channel, publish in it, or list its members. Returns true or
+   * false. To allow `subscribe`, it can also return `{ info }`, which other clients see as the member's info.
+   * The server caches granted permissions until the client renews its credentials, or until
+   * `channel.remove()` removes the client from the channel. The client is also refused if the function
+   * returns anything else, throws, or takes more than 10 s. If it throws or takes too long while it checks a
+   * subscription for new credentials, the connection closes with 1011, and the SDK reconnects. Default:
+   * clients may do nothing in channels, unless the cluster has the option `dev`.
    */
   readonly authorize?: (
     access: ChannelAccess,
   ) => boolean | Required<MemberOptions> | Promise<boolean | Required<MemberOptions>>;
   /**
    * The origins of web pages that may connect, for example `["https://example.com"]`, or "*" for all. Pages
-   * of the node's own host and of the public URLs of all nodes may always connect. Pages of loopback names
-   * such as `localhost` must be listed, unless the cluster has the option `dev`.
+   * served from this node's host or from any node's public URL may always connect. Loopback origins such as
+   * `localhost` must be listed, unless the cluster has the option `dev`.
    */
   readonly origins?: "*" | readonly string[];
   /**
-   * Called for each message of a client, in order. `identity` is what `authenticate` has returned for the
-   * client. The next message waits until the returned promise has settled. If too much is waiting, the server
-   * reads nothing more from the client. If this function throws or rejects, the connection closes with 1011,
-   * unless the client has sent the message with `acknowledge`. Default: messages are ignored.
+   * Called for each message from a client, in order. `identity` is what `authenticate` has returned for the
+   * client. The next message waits until the returned promise has settled. If the backlog grows too large,
+   * the server pauses reading from the client. If this function throws or rejects, the connection closes with
+   * 1011, unless the client has sent the message with `acknowledge`. Default: messages are ignored.
    */
   readonly onMessage?: (
     connectionId: string,
@@ -161,8 +161,8 @@ export interface RouteOptions {
     identity: Identity,
   ) => unknown;
   /**
-   * How many calls of `onMessage` may run at the same time for one client. The calls still begin in the order
-   * of the messages. Default 1.
+   * The maximum number of concurrent `onMessage` calls per client. The calls still begin in the order of the
+   * messages. Default 1.
    */
   readonly concurrency?: number | undefined;
   /**
@@ -181,7 +181,7 @@ export interface RouteOptions {
    * unless the cluster has the option `dev`.
    */
   readonly apiToken?: string;
-  /** More tokens, each with what it allows, for example `{ [token]: "send" }`. */
+  /** Additional API tokens, each mapped to its scope, for example `{ [token]: "send" }`. */
   readonly apiTokens?: Readonly<Record<string, ApiRight>>;
   /** Called for `POST /api/shutdown`. Default: `cluster.shutdown()`. */
   readonly shutdown?: (options: { force: boolean }) => Promise<unknown>;

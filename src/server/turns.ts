@@ -1,7 +1,7 @@
 import { Deque } from "../lib/deque.ts";
 
 /**
- * Handles the messages of one client in order, and only a limited number at the same time. If the handler
+ * Handles the messages of one client in order, with limited concurrency. If the handler
  * returns a promise, the message counts as handled when this promise has settled. If a handler fails, all
  * messages that are waiting are dropped, and their promises resolve.
  */

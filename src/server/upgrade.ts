@@ -4,7 +4,7 @@ import type { SocketEvents } from "../lib/socket.ts";
 import type { OpenSocket, RequestContext, ServerBindings, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 
-/** What Hono passes to the handler of a route: the request, and methods to answer it. */
+/** The context that Hono passes to a route handler: the request, and methods to build the response. */
 export type HttpContext = HonoContext<ServerBindings>;
 
 /** Handlers that do nothing, for sockets that are closed as soon as they open. */
@@ -50,7 +50,7 @@ export function wantsWebSocket(c: HttpContext): boolean {
   return c.req.header("upgrade")?.toLowerCase() === "websocket";
 }
 
-/** The contexts of requests that come from other servers than `listen()`. */
+/** The contexts of requests received by servers that `listen()` did not start. */
 const contexts = new WeakMap<HttpContext, RequestContext>();
 
 export function setRequestContext(c: HttpContext, context: RequestContext): void {

@@ -1,9 +1,9 @@
 import type { Bytes } from "../lib/bytes.ts";
 import { encodeValue } from "./values.ts";
 
-/** How many acknowledgements travel in one request. */
+/** The maximum number of acknowledgements in one request. */
 const BATCH_MAX = 1_000;
-/** When a request has this many bytes, no further acknowledgement is added to it. */
+/** A batch of acknowledgements is full once it reaches this many bytes. */
 const BATCH_BYTES_MAX = 1_048_576;
 
 /**

@@ -7,28 +7,28 @@ import { Acknowledgements } from "./acknowledgements.ts";
 import type { AdapterCluster, Answers, LocalServers, Member } from "./local_servers.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
-/** How long Socket.IO waits for answers of other servers if the application sets no timeout. */
+/** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
 const ANSWER_MS = 5_000;
 /**
  * Extra time for a node's answer to arrive, because that node may itself wait `ANSWER_MS` for its servers.
  */
 const ARRIVAL_MS = 500;
 
-/** The parts of a namespace of Socket.IO that the adapter uses. */
+/** The parts of a Socket.IO namespace that the adapter uses. */
 export interface SocketIoNamespace {
   readonly name: string;
-  /** Calls the application's listeners for an event of another server. */
+  /** Calls the application's listeners for an event from another server. */
   _onServerSideEmit(args: unknown[]): void;
 }
 
-/** The sockets that a message concerns. Empty `rooms` stand for all sockets. */
+/** Selects the sockets that a message applies to. An empty `rooms` list means all sockets. */
 interface Target {
   readonly rooms: readonly string[];
   readonly except: readonly string[];
   readonly flags: BroadcastFlags;
 }
 
-/** What Socket.IO servers tell or ask each other. */
+/** A notification or request between Socket.IO servers. */
 export type Message =
   | { readonly type: "broadcast"; readonly packet: object; readonly to: Target }
   | { readonly type: "join" | "leave"; readonly rooms: string[]; readonly to: Target }
@@ -37,8 +37,8 @@ export type Message =
   /** The receiver answers with a `ServerAnswer`. */
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
-   * The receiver answers with the number of clients that got the event. It later forwards their
-   * acknowledgements in node requests; `acks` holds the name of these requests.
+   * The receiver answers with the number of clients that got the event. It later forwards the clients'
+   * acknowledgements in node requests, using `acks` as the request name.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
   /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
@@ -46,10 +46,10 @@ export type Message =
   /** The receiver answers with `true`. */
   | { readonly type: "count" };
 
-/** How a server has acknowledged an event. `value` comes from its listener. */
+/** A server's acknowledgement of an event. `value` comes from that server's listener. */
 type ServerAnswer = { readonly isMissing: true } | { readonly isMissing: false; readonly value?: unknown };
 
-/** What the application sees of a socket on another server. */
+/** The application's view of a socket on another server. */
 interface RemoteSocket {
   readonly id: string;
   readonly handshake: object;
@@ -58,8 +58,8 @@ interface RemoteSocket {
 }
 
 /**
- * One namespace of a Socket.IO server. `Adapter` does everything for the sockets of this server. This class adds
- * the other servers.
+ * The adapter for one namespace of a Socket.IO server. The base class handles local sockets, and this class
+ * extends its operations to the other servers.
  */
 export class ClusterAdapter extends Adapter implements Member<Message> {
   readonly namespace: string;
@@ -68,7 +68,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   readonly #events: SocketIoNamespace;
   #id: string;
   #isClosed = false;
-  /** Functions that end the waiting for acknowledgements. Called when this server closes. */
+  /** One function per pending wait for acknowledgements. Closing this server calls them to end the waits. */
   readonly #waits = new Set<() => void>();
   /**
    * How many servers got the current broadcast. Set only briefly, for Socket.IO's call of `serverCount()`.
@@ -171,7 +171,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     return [...own, ...(await others)?.answers.flat().map(decodeValue) ?? []];
   }
 
-  /** `packet` has the name of the event, its arguments, and perhaps a function that gets the answers. */
+  /** `packet` holds the event name, the arguments and, optionally, an acknowledgement callback. */
   override serverSideEmit(packet: unknown[]): void {
     const last = packet.at(-1);
     if (typeof last !== "function") {
@@ -246,8 +246,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     );
     const end = this.#wait(timeoutOf(to.flags), () => {
       if (missing === 0 || !("id" in packet)) return;
-      // Removes the callbacks of missing acknowledgements. Socket.IO removes them only on the server that has
-      // emitted the event.
+      // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
+      // server that emitted the event.
       for (const socket of this.nsp.sockets.values()) socket.acks.delete(packet.id);
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
@@ -259,8 +259,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   }
 
   /**
-   * Returns what other servers may see of a socket. Returns an empty list if that cannot be encoded, for example
-   * because the application's data refer to themselves.
+   * Encodes the socket fields that other servers may see. Returns an empty list if encoding fails, for
+   * example because `data` contains a circular reference.
    */
   #encoded({ id, handshake, rooms, data }: RemoteSocket): Bytes[] {
     try {
@@ -269,7 +269,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
         encodeValue({ id, handshake: { ...handshake, sessionStore: undefined }, rooms: [...rooms], data }),
       ];
     } catch (thrown) {
-      this.#cluster.serving.logger.warn("cannot show a socket of Socket.IO to other servers", {
+      this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
         socket: id,
         reason: reasonOf(thrown),
       });
@@ -278,8 +278,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   }
 
   /**
-   * Calls the listeners for an event of another server, and resolves when one of them acknowledges it. Resolves
-   * with undefined if this server closes before that.
+   * Calls the listeners for an event from another server, and resolves when a listener acknowledges the
+   * event. Resolves with undefined if this server closes first.
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
     return new Promise((resolve) => {

@@ -26,12 +26,12 @@ const BUSY_BATCH_MS = 1;
  */
 const DELIVERY_MS = 60_000;
 /**
- * How many bytes may be in flight to other nodes. This limit matters only while a new node waits for its
- * peers. Later, the cluster's lower limit for each node (`waitingBytesMax`) is reached first.
+ * The maximum number of bytes in flight to other nodes. This limit matters only while a new node waits for
+ * its peers. Later, the cluster's lower limit for each node (`waitingBytesMax`) is reached first.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 
-/** What the adapter uses of a node. `createCluster()` returns it. */
+/** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
   extends Pick<Cluster, "nodeId" | "onNodeRequest" | "requestNode" | "requestNodes"> {
   readonly serving: { readonly clock: Clock; readonly logger: Logger; readonly random: Random };
@@ -42,7 +42,7 @@ export interface Member<Message> {
   /** The name of the namespace. */
   readonly namespace: string;
   /**
-   * Handles a message from the same namespace of another server, which is on the node `nodeId`. Returns the answer,
+   * Handles a message that another server, on node `nodeId`, sent to this namespace. Returns the answer,
    * or undefined if there is none.
    */
   receive(message: Message, nodeId: string): unknown;
@@ -61,8 +61,9 @@ type Reply = string | Bytes | FlotillaError;
 type Envelope = readonly [sender: string, namespace: string, message: Uint8Array];
 
 /**
- * The Socket.IO servers of this process that use one cluster. Sends their messages to the servers of all nodes,
- * in order, and passes on what arrives. Other servers in this process get the messages in the same way.
+ * The Socket.IO servers of this process that use one cluster. Sends their messages to the servers of all
+ * nodes, in order, and dispatches incoming messages. Other servers in this process get the messages in the
+ * same way.
  */
 export class LocalServers<Message> {
   readonly #cluster: AdapterCluster;
@@ -172,7 +173,10 @@ export class LocalServers<Message> {
   /** Passes a batch of messages from node `nodeId` to the local namespaces. Returns their answers, if any. */
   async #receive(data: string | Bytes, nodeId: string): Promise<string | Bytes> {
     if (typeof data === "string") {
-      throw new FlotillaError("malformed", "cannot read a message of Socket.IO: it is text and not a batch");
+      throw new FlotillaError(
+        "malformed",
+        "cannot read a Socket.IO message: expected a binary batch, got text",
+      );
     }
     const answers: unknown[] = [];
     const errors: unknown[] = [];

@@ -2,13 +2,13 @@ import { Buffer } from "node:buffer";
 import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 
-/** Where a value is inside another one: the keys that lead to it. */
+/** The sequence of keys that locates a nested value. */
 type Path = readonly (string | number)[];
 type Attachment = readonly [path: Path, bytes: Uint8Array];
 
 /**
- * Encodes a value of an application. It arrives on other servers in the form in which Socket.IO's clients get it:
- * as JSON, in which bytes stay bytes. Throws if the value has no such form, as Socket.IO does.
+ * Encodes an application value for other servers, with Socket.IO's semantics: JSON, but binary data is
+ * preserved. Like Socket.IO, throws if the value cannot be serialized.
  */
 export function encodeValue(value: unknown): Bytes {
   const attachments: Attachment[] = [];
@@ -34,7 +34,9 @@ function hasBytes(value: unknown): boolean {
   return isBytes(plain) || Object.values(plain).some(hasBytes);
 }
 
-/** Returns a copy of `value` with null in place of all bytes, which are added to `attachments`. */
+/**
+ * Returns a copy of `value` with each binary value replaced by null. Adds the binary values to `attachments`.
+ */
 function detach(value: unknown, path: (string | number)[], attachments: Attachment[]): unknown {
   const plain = plainOf(value);
   if (typeof plain !== "object" || plain === null) return plain;

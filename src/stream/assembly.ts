@@ -34,7 +34,8 @@ export class Assembly {
     const at = this.#bytes;
     this.#bytes += chunk.byteLength;
     if (this.#totalBytes === null) return this.#keep(chunk);
-    // The stream is longer than announced. The receiver sees that in `bytes` and refuses the stream.
+    // The stream is longer than announced. The receiver detects the excess from `bytes` and refuses the
+    // stream.
     if (this.#bytes > this.#totalBytes) return;
     if (at === 0 && chunk.byteLength === this.#totalBytes) this.#whole = chunk;
     else (this.#whole ??= new Uint8Array(this.#totalBytes)).set(chunk, at);

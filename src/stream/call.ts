@@ -21,7 +21,7 @@ import { Leg, type LegHost, type OwnerNode } from "./leg.ts";
 import { Progress } from "./progress.ts";
 import type { StallWatch, Watch } from "./stall_watch.ts";
 
-/** The parts of a node that its calls share. */
+/** The dependencies shared by all stream calls on a node. */
 export interface CallingNode {
   readonly clock: Clock;
   readonly directory: Pick<Directory, "lookup" | "resolve">;
@@ -41,8 +41,8 @@ export interface CallingNode {
  */
 export class StreamCall implements LegHost {
   /**
-   * The results of all connections, in the order of the call. Rejects if the source fails or has the wrong
-   * length.
+   * The results for all connections, in the order in which their ids were passed. Rejects if the source fails
+   * or has the wrong length.
    */
   readonly results: Promise<Map<string, StreamResult>>;
   readonly progress: Progress;
@@ -98,8 +98,7 @@ export class StreamCall implements LegHost {
   }
 
   /**
-   * The error with which the source must be cancelled if the stream has ended before its source. Otherwise
-   * undefined.
+   * The reason to cancel the source with. Undefined unless the stream ended before the source was exhausted.
    */
   get cancelled(): { readonly error: unknown } | undefined {
     return this.#cancelled;
@@ -141,8 +140,8 @@ export class StreamCall implements LegHost {
   }
 
   /**
-   * Resolves when every connection has its outcome. If there is only one connection, rejects unless the
-   * stream has arrived there.
+   * Resolves when every connection has an outcome. If there is only one connection, rejects unless the
+   * stream was delivered.
    */
   async close(): Promise<void> {
     this.#idleWatch?.stop();
@@ -249,7 +248,7 @@ export class StreamCall implements LegHost {
     const tried = new Map<string, Route>();
     while (unplaced.size > 0 && !this.#isOver) {
       const routes = await this.#findRoutes([...unplaced]);
-      // The call may have ended during the search, or the time for opening may be over.
+      // During the lookup, the call may have ended or the deadline for opening may have passed.
       if (this.#isOver || unplaced.size === 0) break;
       for (const id of unplaced) {
         const [route, before] = [routes.get(id), tried.get(id)];
@@ -270,7 +269,7 @@ export class StreamCall implements LegHost {
     this.#unplaced = undefined;
   }
 
-  /** Returns the routes to the connections. Leaves out connections that no node has. */
+  /** Returns the routes to the connections. Omits connections that have no owner. */
   async #findRoutes(connectionIds: readonly string[]): Promise<Map<string, Route>> {
     const { directory } = this.#node;
     const routes = new Map<string, Route>();
@@ -308,8 +307,8 @@ export class StreamCall implements LegHost {
   }
 
   /**
-   * Must be called when the time for opening the stream is over. If the stream is not open yet for some
-   * connections, their outcome is `timeout`.
+   * Must be called at the deadline for opening the stream. Connections whose stream is not open yet get the
+   * outcome `timeout`.
    */
   #stopOpening(): void {
     const reason = `the stream could not be opened within ${this.#node.options.deliveryTimeoutMs} ms`;

@@ -1,6 +1,6 @@
 /**
- * Checks the arguments of calls. Each function throws `invalid-option` for an invalid argument, and names its
- * value.
+ * Validates the arguments of stream calls. Each function throws an `invalid-option` error that shows the
+ * invalid value.
  */
 import { utf8 } from "../lib/bytes.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";

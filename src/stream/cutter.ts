@@ -3,9 +3,7 @@ import { type Clock, systemClock, type Timer } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contract.ts";
 
-/**
- * How long data wait for more data from the source, in milliseconds, before they are sent as a short chunk.
- */
+/** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
 const FILL_MS = 10;
 /**
  * While the receiver is busy, a short chunk waits longer, so that more data can be added to it. Each wait is
@@ -26,14 +24,14 @@ export interface ChunkerOptions {
 }
 
 /**
- * Creates a `TransformStream` that turns data of any sizes into chunks of at most `chunkSize` bytes (default:
- * 64 KiB). A chunk is sent as soon as it is full, or 10 ms after its first byte. While the receiver is busy
- * with earlier chunks, the next one may fill for about a second longer.
+ * Creates a `TransformStream` that turns arbitrarily sized data into chunks of at most `chunkSize` bytes
+ * (default: 64 KiB). A chunk is sent as soon as it is full, or 10 ms after its first byte. While the receiver
+ * is busy with earlier chunks, the next one may fill for about a second longer.
  *
  * Chunks may share memory with the data, so do not change the data afterwards. The stream fails with
  * `malformed` for data that are neither bytes nor text, and for text that is not valid UTF-8.
  *
- * @throws FlotillaError `invalid-option` unless `chunkSize` is a whole number from 1 (text: 4) to 1 MiB.
+ * @throws FlotillaError `invalid-option` unless `chunkSize` is a whole number from 1 (4 for text) to 1 MiB.
  */
 export function chunker(
   chunkSize?: number,
@@ -74,8 +72,8 @@ export function chunker(
 }
 
 /**
- * Cuts data of any sizes into chunks of `chunkSize` bytes. Chunks are views of the data where possible. Text
- * is cut between two characters, so its chunks may be up to three bytes shorter.
+ * Cuts arbitrarily sized data into chunks of `chunkSize` bytes. Chunks are views of the data where possible.
+ * Text is cut at character boundaries, so its chunks may be up to three bytes shorter.
  */
 export class Cutter {
   readonly #chunkSize: number;
@@ -102,7 +100,7 @@ export class Cutter {
     this.#decoder = text ? new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }) : undefined;
   }
 
-  /** How many bytes of the next chunk have come already. */
+  /** The number of bytes buffered for the next chunk. */
   get pendingBytes(): number {
     return this.#pendingBytes;
   }
@@ -230,7 +228,7 @@ export class Cutter {
   /** Returns the last position up to `end` at which `bytes` may be cut. */
   #cutAt(bytes: Bytes, end: number): number {
     if (!this.#text || end === 0) return end;
-    // In UTF-8, the bytes of a character after the first one have the form 10xxxxxx.
+    // UTF-8 continuation bytes have the form 10xxxxxx.
     let start = end;
     do start--; while (start > 0 && ((bytes[start] as number) & 0xc0) === 0x80);
     return start + characterBytes(bytes[start] as number) <= end ? end : start;

@@ -13,11 +13,11 @@
  *   settled  6 | any number of (stream, target, outcome, bytes, chunks, reason)
  *
  * Numbers without a width are varints. A text or byte string is preceded by its length. A handle is the
- * number by which the owner knows a connection, and a target is an index in the list of handles. The caller
- * numbers its streams, and uses each number once in a session.
+ * owner's numeric id for a connection, and a target is an index in the list of handles. The caller numbers
+ * its streams, and uses each number once in a session.
  *
- * Credit contains totals: how much the clients have taken since the stream began, and how much more than that
- * may be in flight (`window`). In the window, a chunk counts CHUNK_OVERHEAD_BYTES more than its bytes. A
+ * Credit contains totals: how much the clients have consumed since the stream began, and how much more than
+ * that may be in flight (`window`). In the window, a chunk counts CHUNK_OVERHEAD_BYTES more than its bytes. A
  * `data` frame has the same header as in `client_protocol.ts`, so the owner can pass it to SDK clients
  * without a copy.
  */
@@ -41,7 +41,7 @@ const DELIVERIES: readonly (StreamDelivery | undefined)[] = [undefined, "message
 const CODE_BYTES_MAX = 32;
 const HANDLE_MAX = 2 ** 47;
 
-/** What the owner must know to open a stream. */
+/** The parameters that the owner needs to open a stream. */
 export interface Opening {
   readonly text: boolean;
   /**
@@ -52,7 +52,7 @@ export interface Opening {
   readonly stallTimeoutMs: number;
   /** The JSON value that the application has attached to the stream. */
   readonly metadata: unknown;
-  /** The numbers by which the owner knows the connections. */
+  /** The owner's numeric ids for the target connections. */
   readonly handles: readonly number[];
 }
 
@@ -70,7 +70,7 @@ export interface Abortion {
   readonly reason: string;
 }
 
-/** How much the slowest client has taken, and how much more may be in flight. */
+/** How much data the slowest client has consumed, and how much more may be in flight. */
 export interface Credit {
   readonly stream: number;
   readonly windowBytes: number;

@@ -5,7 +5,7 @@ import { weightOf } from "./contract.ts";
 import type { Abortion, Credit, Ending, Opening, Settlement } from "./frames.ts";
 
 /**
- * The node to which a leg leads: a peer, or this node itself. A leg is the part of a call that concerns one
+ * A leg's destination node: a peer, or this node itself. A leg is the part of a call that concerns one
  * node. Its frames travel on a lane, an ordered channel to that node. If the lane is full, `open()`,
  * `data()`, `end()` and `abort()` do nothing and return false. `leg.writable()` is called when the lane
  * accepts frames again.
@@ -17,33 +17,33 @@ export interface OwnerNode {
   data(leg: Leg, payload: Bytes): boolean;
   end(leg: Leg, ending: Ending): boolean;
   abort(leg: Leg, abortion: Abortion): boolean;
-  /** Called when the leg has ended, so that the node forgets it. */
+  /** Unregisters a leg that has ended. */
   close(leg: Leg): void;
 }
 
 /** The call to which a leg belongs. */
 export interface LegHost {
-  /** Called when the leg may be able to take more data, and when its clients have taken more. */
+  /** Called when the leg may have room for more data, and when its clients have consumed more data. */
   changed(): void;
   /** Called once for each connection, with its outcome. */
   settled(connectionId: string, result: Omit<Settlement, "stream" | "target">): void;
 }
 
-/** A connection to which a leg leads. */
+/** One of a leg's target connections. */
 export interface LegTarget {
   readonly connectionId: string;
-  /** The number by which the owner knows the connection. */
+  /** The owner's numeric id for the connection. */
   readonly handle: number;
 }
 
 /**
- * The caller's side of a stream to one node. It carries each chunk once for all connections of the call on
- * that node.
+ * The caller's side of a stream to one node. Sends each chunk only once, however many target connections that
+ * node owns.
  */
 export class Leg {
-  /** The number of the stream between the two nodes. -1: not open yet. */
+  /** The number that identifies the stream between the two nodes, or -1 until the stream is opened. */
   number = -1;
-  /** How many bytes the slowest connection of this leg has taken. */
+  /** How many bytes the slowest connection of this leg has consumed. */
   bytes = 0;
   chunks = 0;
   readonly targets: readonly LegTarget[];
@@ -57,7 +57,7 @@ export class Leg {
   #sentChunks = 0;
   #ended = false;
   /**
-   * Frames that the full lane has refused, in order. Each function tries to send its frame again and returns
+   * One retry function for each frame that was refused because the lane was full, in order. A retry returns
    * false if the lane is still full.
    */
   #refused: (() => boolean)[] = [];
@@ -69,12 +69,12 @@ export class Leg {
     this.#open = new Set(targets.keys());
   }
 
-  /** Whether every connection has its outcome. */
+  /** Whether every connection has an outcome. */
   get over(): boolean {
     return this.#open.size === 0;
   }
 
-  /** Whether the owner has answered the opening. */
+  /** Whether the owner has answered the `open` frame. */
   get answered(): boolean {
     return this.over || this.#windowBytes > 0;
   }

@@ -11,7 +11,7 @@ import { Receiver, type Upstream } from "./receiver.ts";
 export class LocalPeer implements OwnerNode, Upstream {
   readonly nodeId: string;
   readonly #local: LocalStreams;
-  /** The streams in flight, by the number of their leg. */
+  /** The streams in flight, keyed by leg number. */
   readonly #streams = new Map<number, { readonly leg: Leg; readonly receiver: Receiver }>();
   #nextNumber = 0;
 

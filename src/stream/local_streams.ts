@@ -9,7 +9,7 @@ import type { StreamsOptions } from "./contract.ts";
 import { Outlet } from "./outlet.ts";
 import type { StallWatch } from "./stall_watch.ts";
 
-/** What all streams to this node's own connections share, whichever node sends them. */
+/** The state shared by all streams to this node's own connections, whichever node sends the streams. */
 export class LocalStreams {
   readonly options: StreamsOptions;
   readonly clock: Clock;
@@ -60,7 +60,7 @@ export class LocalStreams {
     return this.#outlets.has(outbox);
   }
 
-  /** Returns a new number, by which SDK clients will know a stream. */
+  /** Allocates the number that identifies a stream to SDK clients. */
   nextClientStream(): number {
     const stream = this.#nextClientStream;
     this.#nextClientStream = (stream + 1) >>> 0;

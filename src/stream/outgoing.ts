@@ -6,9 +6,9 @@ import type { StreamData } from "./cutter.ts";
 type Controller = WritableStreamDefaultController & { readonly signal: AbortSignal };
 
 /**
- * A `WritableStream` to one connection. It takes bytes and text of any sizes, as fast as the client reads.
- * `close()` resolves when everything has arrived. If the stream fails, writes and `close()` reject with a
- * `FlotillaError` whose code is the outcome: `not-found`, `closed`, `backpressure`, `too-large`,
+ * A `WritableStream` to one connection. Accepts binary and text writes of any size, as fast as the client
+ * reads. `close()` resolves when everything has arrived. If the stream fails, writes and `close()` reject
+ * with a `FlotillaError` whose code is the outcome: `not-found`, `closed`, `backpressure`, `too-large`,
  * `unauthorized`, `node-lost` or `timeout`.
  */
 export class OutgoingStream extends WritableStream<StreamData> {
@@ -47,8 +47,8 @@ export class OutgoingStream extends WritableStream<StreamData> {
   }
 
   /**
-   * Yields the progress whenever the client has taken more, until the stream ends. A slow reader only gets
-   * the latest progress.
+   * Yields the progress whenever the client has consumed more data, until the stream ends. A slow reader only
+   * gets the latest progress.
    */
   get progress(): AsyncIterable<StreamProgress> {
     return this.#call.progress;

@@ -6,8 +6,8 @@ import type { Unsubscribe } from "../lib/events.ts";
 import { weightOf } from "./contract.ts";
 
 /**
- * How many bytes of streams one outbox may hold, including the overhead of each chunk. This limits how long
- * a message to the same client waits behind the data of streams.
+ * The maximum number of stream bytes in one outbox, including the per-chunk overhead. Limits how long a
+ * message to the same client waits behind stream data.
  */
 const OUTLET_BYTES = 131_072;
 
@@ -16,7 +16,7 @@ export interface Item {
   readonly data: string | Bytes;
   readonly bytes: number;
   /**
-   * Whether this is a message of the application, as opposed to a frame. SDK clients get messages in an
+   * Whether this is an application message rather than a protocol frame. SDK clients get messages in an
    * envelope.
    */
   readonly message: boolean;
@@ -48,13 +48,13 @@ export class Feed {
  */
 export class Outlet {
   readonly outbox: Outbox;
-  /** The bytes that the connection's streams together may hold in memory. */
+  /** The memory budget shared by all streams to this connection. */
   readonly budget: ByteBudget;
-  /** The stream with the delivery `chunks`. A connection can only have one at a time. */
+  /** The open stream with `delivery: "chunks"`, if any. A connection can only have one at a time. */
   chunks: object | undefined = undefined;
-  /** The framed streams, by the numbers by which the SDK client knows them. */
+  /** The framed streams, keyed by the stream number that the SDK client sees. */
   readonly framed: Map<number, ClientStream> = new Map();
-  /** The queues that have items, in the order of their turns. */
+  /** The non-empty queues, in round-robin order. */
   readonly #ring = new Deque<Feed>();
   readonly #over: () => void;
   readonly #unsubscribe: Unsubscribe;
@@ -122,8 +122,8 @@ export class Outlet {
       done(outcome);
       this.#pump();
     };
-    // The outbox needs no deadline and no limit for these items, because this outlet limits what it puts
-    // there.
+    // These items have no deadline and bypass the outbox's size limit, because the outlet enforces its own
+    // limit.
     if (message) this.outbox.sendMessage(data, bytes, sent, Infinity, false);
     else this.outbox.send(data as Bytes, bytes, sent, Infinity, false);
   }

@@ -40,7 +40,7 @@ export class Progress {
     queueMicrotask(() => this.#tell());
   }
 
-  /** Reports the last progress, and ends all iterations. */
+  /** Reports the final progress and ends all async iterators. */
   end(): void {
     this.#tell();
     this.#over = true;
@@ -48,8 +48,8 @@ export class Progress {
   }
 
   /**
-   * Yields the progress whenever more has arrived, until the stream ends. A slow reader only gets the latest
-   * progress.
+   * Yields the progress whenever more data has arrived, until the stream ends. A slow reader only gets the
+   * latest progress.
    */
   async *[Symbol.asyncIterator](): AsyncIterator<StreamProgress> {
     let seen = 0;

@@ -18,7 +18,7 @@ import {
   type TargetOptions,
 } from "./target.ts";
 
-/** Credit is sent when the clients have taken 1/8 of the window since the last credit. */
+/** Credit is sent when the clients have consumed 1/8 of the window since the last credit. */
 const CREDIT_SHARE = 8;
 
 /** Reports to the caller of a stream. */
@@ -26,7 +26,7 @@ export interface Upstream {
   credit(credit: Credit): void;
   /** Called once for each connection, with its outcome. */
   settled(settlement: Settlement): void;
-  /** Called when every connection has its outcome. The receiver can then be forgotten. */
+  /** Called when every connection has an outcome, so that the receiver can be discarded. */
   closed(stream: number): void;
 }
 
@@ -53,21 +53,23 @@ export class Receiver implements TargetHost {
    * checksum themselves.
    */
   #checksum: Checksum | undefined;
-  /** The number by which SDK clients know the stream. -1: there is no SDK client yet. */
+  /** The stream number that SDK clients see, or -1 while no target is an SDK client. */
   #clientStream = -1;
   #windowBytes = WINDOW_BYTES_FIRST;
-  /** How much of the memory for all clients is reserved for the stream. */
+  /** The bytes reserved for this stream in the memory budget that all clients share. */
   #reservedBytes = 0;
   #bytes = 0;
   #chunks = 0;
   #creditedBytes = 0;
   #creditedChunks = 0;
   #creditTimer: Timer | undefined;
-  /** How many bytes the slowest target had taken at the last search for it. No target has taken less. */
+  /**
+   * The bytes that the slowest target had consumed at the last search. A lower bound for all active targets.
+   */
   #leastBytes = 0;
   /**
    * The index in `#targets` at which the next search for the slowest target begins. All targets before it
-   * have ended or have taken more than `#leastBytes`.
+   * have ended or have consumed more than `#leastBytes`.
    */
   #passed = 0;
   #ended = false;
@@ -187,18 +189,21 @@ export class Receiver implements TargetHost {
     this.#open--;
     if (!this.#opened) return;
     if (this.#open === 0) this.#close();
-    // This target may have been the slowest. The others may have taken more, so credit may be due.
+    // If this target was the slowest, the remaining targets are further ahead, so credit may be due.
     else this.progressed();
   }
 
   // --- Opening ---
 
-  /** The longest message that this stream can become. */
+  /** The maximum size of the message assembled from this stream. */
   get #messageBytes(): number {
     return this.#opening.totalBytes ?? this.#local.options.messageBytesMax;
   }
 
-  /** How much is reserved at first for the whole message. If its length is unknown, more is reserved later. */
+  /**
+   * The initial memory reservation for assembling the message. Grows later if the message's length is
+   * unknown.
+   */
   get #firstMessageBytes(): number {
     return this.#opening.totalBytes ?? Math.min(WINDOW_BYTES_FIRST, this.#messageBytes);
   }
@@ -306,8 +311,8 @@ export class Receiver implements TargetHost {
   // --- Credit ---
 
   /**
-   * Returns the target that has taken the fewest bytes, of those that have not ended. Remembers how far it
-   * has searched, so that each target is examined only about once for each chunk.
+   * Returns the active target that has consumed the fewest bytes. Resumes the previous search, so that each
+   * target is examined only about once per chunk.
    */
   #slowest(): Target | undefined {
     for (; this.#passed < this.#targets.length; this.#passed++) {
@@ -337,7 +342,7 @@ export class Receiver implements TargetHost {
     const inFlight = weightOf(this.#bytes - this.#creditedBytes, this.#chunks - this.#creditedChunks);
     if (inFlight * 2 > this.#windowBytes) this.#grow();
     this.#creditedBytes = slowest.bytes;
-    // The credited number of chunks must not fall. It could fall when another target becomes the slowest: for
+    // Keeps the credited chunk count from decreasing when another target becomes the slowest: for
     // the same bytes, one SDK client may report fewer chunks than another.
     this.#creditedChunks = Math.max(this.#creditedChunks, slowest.chunks);
     this.#upstream.credit({
@@ -356,7 +361,10 @@ export class Receiver implements TargetHost {
     this.#windowBytes += extra;
   }
 
-  /** Reserves more memory for each target, or returns false if a connection or the node has too little. */
+  /**
+   * Reserves more memory for each target. Returns false if that would exceed a connection's budget or the
+   * node's.
+   */
   #reserveMore(targets: readonly Target[], bytes: number): boolean {
     const charged = targets.filter(({ outlet }) => outlet.budget.take(bytes));
     if (charged.length < targets.length || !this.#local.memory.fits(bytes)) {

@@ -21,9 +21,7 @@ export type StreamSource =
   | Pick<Response, "body" | "bodyUsed">
   | Uint8Array;
 
-/**
- * A source that nothing has read yet, and the options that it determines, such as the length of a `Blob`.
- */
+/** An unread source, and the options derived from it, such as the length of a `Blob`. */
 export interface OpenedSource extends Pick<StreamOptions, "totalBytes" | "messageType"> {
   readonly readable: ReadableStream<StreamData>;
 }

@@ -2,13 +2,13 @@ import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
 
 /**
- * How many times progress is checked within one time limit. A stall is noticed at most 1/4 of the limit late.
+ * The number of progress checks per `limitMs`. Detection of a stall is delayed by at most one check interval.
  */
 const CHECKS = 4;
 
 /** Something that must make progress. */
 export interface Watched {
-  /** How long there may be no progress before `stalled()` is called, in milliseconds. */
+  /** `stalled()` is called after this many milliseconds without progress. */
   readonly limitMs: number;
   /** Returns a number that changes whenever there is progress, or undefined while no progress is expected. */
   mark(): number | undefined;
@@ -17,7 +17,7 @@ export interface Watched {
 }
 
 export interface Watch {
-  /** Ends the watch. Does nothing when called again. */
+  /** Stops watching. Idempotent. */
   stop(): void;
 }
 

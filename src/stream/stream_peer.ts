@@ -22,8 +22,8 @@ import type { LocalStreams } from "./local_streams.ts";
 import { Receiver, type Upstream } from "./receiver.ts";
 
 /**
- * The most outcomes in one frame. With the longest reasons, such a frame has about 1 MiB. Every peer accepts
- * frames of that length.
+ * The maximum number of outcomes per frame. Even with maximum-length reasons, a frame is then only about 1
+ * MiB, a size that every peer accepts.
  */
 const SETTLEMENTS_MAX = 1_024;
 
@@ -36,7 +36,7 @@ export class StreamPeer implements OwnerNode, Upstream {
   #nextNumber = 0;
   /** The legs that wait because the lane is full. The one that has waited longest comes first. */
   readonly #waiting = new Set<Leg>();
-  /** The peer's streams to this node's connections, by the peer's numbers. */
+  /** The peer's streams to this node's connections, keyed by the stream number that the peer assigned. */
   readonly #receivers = new Map<number, Receiver>();
   #nextExpected = 0;
   /** The latest credit of each stream. The credits are sent at the end of this turn of the event loop. */
@@ -101,7 +101,7 @@ export class StreamPeer implements OwnerNode, Upstream {
   writable(): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    // If the lane refuses a leg again, the leg waits behind those that have not tried yet.
+    // A leg that finds the lane full again is queued behind the legs that have not retried yet.
     for (const leg of waiting) leg.writable();
   }
 
@@ -179,7 +179,10 @@ export class StreamPeer implements OwnerNode, Upstream {
     }
   }
 
-  /** Handles the peer's answers to this node's streams. Throws `malformed` if the frame is invalid. */
+  /**
+   * Handles the peer's credits and outcomes for this node's streams. Throws `malformed` if the frame is
+   * invalid.
+   */
   fromOwner(frame: Bytes): void {
     const said = decodeFromOwner(frame);
     if (said.kind === "credit") {

@@ -33,14 +33,14 @@ export interface StreamsContext {
    * session is lost.
    */
   readonly directory: Pick<Directory, "isStarted" | "lookup" | "resolve" | "outbox">;
-  /** The memory for streams to all clients of this node. */
+  /** The memory budget shared by all clients of this node. */
   readonly memory: ClientMemory;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: StreamsOptions;
 }
 
-/** What the streams of a node have in flight. All values are 0 when it is idle. */
+/** Counters for a node's in-flight streams. All are 0 when the node is idle. */
 export interface StreamsInFlight {
   /** The number of calls on this node that have not ended. */
   readonly calls: number;
@@ -97,8 +97,8 @@ export class ClusterStreams implements LinkService {
    * Resolves with true if the whole stream has arrived. Resolves with false if it has not, or if that is
    * unknown. `deliverStream()` returns the exact outcome.
    *
-   * Rejects like `deliverStream()`, and also with `too-large` if the stream does not fit into one message, but
-   * the client can only receive it as one. Use `delivery: "chunks"` then.
+   * Rejects like `deliverStream()`, and also with `too-large` if the stream must be delivered as one message
+   * but exceeds the message size limit. In that case, use `delivery: "chunks"`.
    */
   async routeStream(
     connectionId: string,
@@ -110,8 +110,8 @@ export class ClusterStreams implements LinkService {
   }
 
   /**
-   * Like `routeStream()`, for many connections. See `deliverStreams()`. If it rejects with `too-large`, other
-   * connections may have got the stream.
+   * Like `routeStream()`, for many connections. See `deliverStreams()`. Even if the call rejects with
+   * `too-large`, some connections may have received the stream.
    */
   async routeStreams(
     connectionIds: readonly string[],
@@ -145,8 +145,8 @@ export class ClusterStreams implements LinkService {
 
   /**
    * Like `deliverStream()`, for many connections. The source is read once, and each node gets one copy. All
-   * clients get the stream at the speed of the slowest. A client that takes nothing for `stallTimeoutMs` gets
-   * `timeout`, and the others go on without it. A connection that is listed twice gets the stream once.
+   * clients get the stream at the speed of the slowest. A client that consumes nothing for `stallTimeoutMs`
+   * gets `timeout`, and the others go on without it. A connection that is listed twice gets the stream once.
    */
   async deliverStreams(
     connectionIds: readonly string[],
@@ -185,8 +185,7 @@ export class ClusterStreams implements LinkService {
   }
 
   /**
-   * Whether a stream to this node's own connection is open, or data of an earlier stream are still in its
-   * outbox.
+   * Whether a local connection has an open stream, or still has data from an earlier stream in its outbox.
    */
   isBusy(outbox: Outbox): boolean {
     return this.#local.isBusy(outbox);
@@ -219,7 +218,7 @@ export class ClusterStreams implements LinkService {
     if (!this.#stopped) this.#peers.set(session.nodeId, new StreamPeer(session, this.#local));
   }
 
-  /** Handles a frame of a peer. Throws `malformed` if the frame is invalid. */
+  /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
   frame(session: Session, lane: Lane, payload: Bytes): void {
     const peer = this.#peer(session);
     if (peer === undefined) return;

@@ -9,17 +9,17 @@ import type { Abortion, Ending } from "./frames.ts";
 import { Feed, type Outlet } from "./outlet.ts";
 import type { Watch, Watched } from "./stall_watch.ts";
 
-/** A chunk in the forms that the different deliveries need. */
+/** A chunk, in the representation that each delivery mode needs. */
 export interface Chunk {
   readonly payload: Bytes;
-  /** The chunk as a message of the application: text if the stream is text. */
+  /** The chunk as an application message: a string for text streams, otherwise bytes. */
   readonly message: string | Bytes;
   /** Returns the chunk as a `data` frame for SDK clients. Creates it once for all of them. */
   readonly framed: () => Bytes;
 }
 
 export interface TargetHost {
-  /** Called when the client has taken more. */
+  /** Called when the client has consumed more data. */
   progressed(): void;
   /** Called once, when the stream has ended for this connection. */
   ended(target: Target, outcome: Outcome, reason: string): void;
@@ -30,21 +30,24 @@ export interface TargetOptions {
   readonly index: number;
   readonly host: TargetHost;
   readonly outlet: Outlet;
-  /** The memory for all clients. */
+  /** The memory budget shared by all clients. */
   readonly memory: ClientMemory;
   /** How many bytes of the connection's budget are reserved for the stream. */
   readonly reservedBytes: number;
   readonly stallTimeoutMs: number;
 }
 
-/** One connection of a stream, on the node that owns it. There is a subclass for each delivery. */
+/**
+ * Delivers a stream to one connection, on the node that owns the connection. Each delivery mode has a
+ * subclass.
+ */
 export abstract class Target implements Watched, Consumer {
   readonly index: number;
   readonly outlet: Outlet;
   readonly limitMs: number;
   /** How many bytes of the connection's budget are reserved for the stream. */
   reservedBytes: number;
-  /** How many bytes the client has taken. The caller gets credit for them. */
+  /** How many bytes the client has consumed. The caller gets credit for them. */
   bytes = 0;
   chunks = 0;
   watch: Watch | undefined = undefined;
@@ -71,7 +74,7 @@ export abstract class Target implements Watched, Consumer {
     return this.#ended;
   }
 
-  /** How much has arrived, for the result of the call. */
+  /** The delivered bytes and chunks, as reported in the call's result. */
   get arrived(): { readonly bytes: number; readonly chunks: number } {
     return this;
   }
@@ -119,7 +122,7 @@ export abstract class Target implements Watched, Consumer {
   /** Informs the client that the stream is incomplete. Only possible for framed streams. */
   protected tellAborted(_abortion: Abortion): void {}
 
-  /** Queues data for the client. Calls `done` when this node's kernel has taken them. */
+  /** Queues data for the client. Calls `done` when this node's kernel has accepted the data. */
   protected send(data: string | Bytes, bytes: number, message: boolean, done: () => void): void {
     this.outlet.push(this.feed, {
       data,
@@ -134,7 +137,7 @@ export abstract class Target implements Watched, Consumer {
   }
 }
 
-/** The delivery `chunks`: sends each chunk as a message. */
+/** Implements `delivery: "chunks"`: sends each chunk as a message. */
 export class ChunksTarget extends Target {
   constructor(options: TargetOptions) {
     super(options);
@@ -169,8 +172,8 @@ export class ChunksTarget extends Target {
 }
 
 /**
- * The delivery `message`: sends the whole stream as one message. The receiver collects the chunks, once for
- * all targets of this kind.
+ * Implements `delivery: "message"`: sends the whole stream as one message. The receiver collects the chunks,
+ * once for all targets of this kind.
  */
 export class MessageTarget extends Target {
   #delivered = false;
@@ -179,7 +182,7 @@ export class MessageTarget extends Target {
     return this.#delivered ? this : { bytes: 0, chunks: 0 };
   }
 
-  /** Counts the chunk as taken at once, because the receiver reserves memory for the whole message. */
+  /** Counts the chunk as consumed immediately, because the receiver reserves memory for the whole message. */
   override data({ payload }: Chunk): void {
     this.bytes += payload.byteLength;
     this.chunks++;
@@ -196,14 +199,14 @@ export class MessageTarget extends Target {
 }
 
 /**
- * The delivery `framed`: sends frames that the SDK turns into a `ReadableStream`. The client gives credit for
- * what its application has read, and confirms when it has verified the whole stream.
+ * Implements `delivery: "framed"`: sends frames that the SDK turns into a `ReadableStream`. The client gives
+ * credit for what its application has read, and confirms when it has verified the whole stream.
  */
 export class FramedTarget extends Target {
   readonly #stream: number;
   #sentChunks = 0;
 
-  /** `stream` is the number by which the client knows the stream. */
+  /** `stream` is the stream number that the client sees. */
   constructor(options: TargetOptions, stream: number, head: StreamHead) {
     super(options);
     this.#stream = stream;

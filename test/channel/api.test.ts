@@ -29,7 +29,7 @@ async function ask(line: string, body?: string, token = "all"): Promise<{ status
 describe("the HTTP API", () => {
   test("the HTTP API subscribes connections to a channel, publishes there, and lists the members", async () => {
     expect(await ask("PUT channels/room%2F1/members/ann", '{"name":"Ann"}')).toMatchObject({ status: 200 });
-    // Without a body, ann keeps her info.
+    // A PUT without a body leaves ann's member info unchanged.
     for (const id of ["ann", "bob"]) {
       expect(await ask(`PUT channels/room%2F1/members/${id}`)).toMatchObject({ status: 200 });
     }

@@ -100,7 +100,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client that joins and leaves 10,000 times a second does not get a slower member closed", async () => {
+  test("a client that joins and leaves 10,000 times a second does not cause a slower member to be disconnected", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
@@ -119,7 +119,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client that floods the node with members() gets one list in each turn, and none after it has gone", async () => {
+  test("a client that floods the node with members() gets one list per turn, and none after it disconnects", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

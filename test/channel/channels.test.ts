@@ -39,7 +39,7 @@ describe("channels", () => {
     expect([alice.received, bob.received]).toEqual([["hi", bytes], ["hi"]]);
   });
 
-  test("the application may change its bytes right after the call of publish() or broadcast()", async () => {
+  test("the application may reuse its buffer right after calling publish() or broadcast()", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const bob = b.connect("bob");
@@ -53,7 +53,7 @@ describe("channels", () => {
     expect(bob.received).toEqual([new Uint8Array([1]), new Uint8Array([2])]);
   });
 
-  test("a subscriber gets what a distant node publishes right after add() has resolved", async () => {
+  test("once add() has resolved, the subscriber gets the next publication, even from a high-latency node", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     sim.hub.setFaults({ latencyMs: 20 });
@@ -81,7 +81,7 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("void").members())).toEqual([]);
   });
 
-  test("a publication waits while the memory for clients is full, and then reaches each subscriber exactly once", async () => {
+  test("a publication waits while the shared client memory is full, and then reaches each subscriber exactly once", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a, b } = it;
     const names = Array.from({ length: 20 }, (_, index) => `client-${index}`);
@@ -132,7 +132,7 @@ describe("channels", () => {
     expect(bob.received.at(-1)?.[0]).toBe(KIND.removed);
   });
 
-  test("publish() counts a node as `unknown` if the node drops the publication because too many wait for memory", async () => {
+  test("publish() counts a node as `unknown` if the node drops the publication because too many publications are waiting for memory", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a, b } = it;
     const names = Array.from({ length: 4 }, (_, index) => `client-${index}`);
@@ -149,7 +149,7 @@ describe("channels", () => {
     }
   });
 
-  test("publish() counts a node as `unknown` if the node finds no memory for some subscribers by the deadline", async () => {
+  test("publish() counts a node as `unknown` if the node cannot reserve memory for some subscribers by the deadline", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a } = it;
     const room = a.cluster.channel("news");
@@ -243,7 +243,7 @@ describe("channels", () => {
     expect(a.cluster.stats().links.packetsSent - before).toBeLessThan(10);
   });
 
-  test("servers hear what is published on any node, and who has published it", async () => {
+  test("server-side listeners receive publications from any node, along with the publisher's id", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const heard: unknown[] = [];
@@ -259,7 +259,7 @@ describe("channels", () => {
     expect(heard).toEqual([["one", null], [new Uint8Array([2]), null]]);
   });
 
-  test("a listener can be stopped twice, without effect on listeners that were added later", async () => {
+  test("removing a listener twice does not affect listeners that were added later", async () => {
     await using it = await world();
     const { sim, a } = it;
     const room = a.cluster.channel("news");
@@ -444,7 +444,7 @@ describe("members", () => {
     expect(left).toEqual(["ann"]);
   });
 
-  test("a node that listens to `leave` lists a disconnected member until the node emits `leave` for the member", async () => {
+  test("a node with a `leave` listener keeps listing a disconnected member until it emits `leave`", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
     const room = c.cluster.channel("room:1");
@@ -522,7 +522,7 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ info: null }]);
   });
 
-  test("a member that is removed from a channel is reported as leaving at once", async () => {
+  test("removing a member from a channel emits `leave` immediately", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
     const left: string[] = [];
@@ -535,7 +535,7 @@ describe("members", () => {
     expect(left).toEqual(["bob"]);
   });
 
-  test("when a node counts as down, the other nodes emit `leave` for its members and no longer list them", async () => {
+  test("when a node is declared down, the other nodes emit `leave` for its members and no longer list them", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
     const left: string[] = [];
@@ -729,7 +729,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     expect(events).toEqual([]);
   });
 
-  test("add() takes effect on the new node of a client that is just moving", async () => {
+  test("add() takes effect on a client's new node if the client is moving between nodes", async () => {
     await using it = await moving();
     const { sim, c } = it;
     const news = c.cluster.channel("news");
@@ -737,7 +737,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     expect(await sim.settle(news.publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
-  test("remove() takes effect on the new node of a client that is just moving", async () => {
+  test("remove() takes effect on a client's new node if the client is moving between nodes", async () => {
     await using it = await moving();
     const { sim, b, c } = it;
     const joined = b.cluster.channel("room:1").add("alice");

@@ -113,7 +113,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   );
 
   test(
-    "a user whose server is killed continues on another one, and the others do not see the user leave",
+    "a user whose server is killed reconnects to another server, and does not appear to leave the room",
     async () => {
       await servers[0]?.kill();
       await carl.page.context().close();

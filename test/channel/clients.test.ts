@@ -100,7 +100,7 @@ describe("SDK clients in channels", () => {
     bob.close();
   });
 
-  test("a client sees who is there, who joins, and who leaves", async () => {
+  test("a client sees who is in a channel, who joins, and who leaves", async () => {
     const [ann, bob] = [await sdk(a, "user=ann"), await sdk(b, "user=bob")];
     decide = ({ identity, action }) => action === "subscribe" ? { info: { name: identity.userId } } : true;
     const events: string[] = [];

@@ -1,4 +1,4 @@
-/** What a client may do in channels, when `authorize` answers late and credentials change. */
+/** Tests a client's channel permissions when `authorize` is slow and credentials change. */
 import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
 import { encodePublish, encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
@@ -72,7 +72,7 @@ describe("a client", () => {
     expect(await it.sim.settle(codeOf(it.channels.subscribe("news")))).toBe("unauthorized");
   });
 
-  test("a client that unsubscribes while authorize decides is not subscribed afterwards", async () => {
+  test("a client that unsubscribes while authorize is pending is not subscribed afterwards", async () => {
     const answer = Promise.withResolvers<boolean>();
     await using it = await world(() => answer.promise);
     const subscribing = it.request(TOPIC.subscribe, { channel: "news" });
@@ -82,7 +82,7 @@ describe("a client", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
-  test("a request that fails late does not end the subscription of a later request", async () => {
+  test("a subscribe request that fails late does not cancel the subscription made by a newer request", async () => {
     const answers = [new Promise<boolean>(() => {})];
     await using it = await world(() => answers.shift() ?? true);
     const first = codeOf(it.channels.subscribe("news"));
@@ -132,7 +132,7 @@ describe("a client", () => {
     expect([answered, asked.length]).toEqual([5_000, 5_000]);
   });
 
-  test("a client cannot get a right with a name that is not text", async () => {
+  test("a client cannot bypass authorize with a channel name that is not a string", async () => {
     await using it = await world(({ name }) => name !== "secret");
     expect(await codeOf(it.request(TOPIC.subscribe, { channel: ["secret"] }))).toBe("invalid-option");
     expect(await codeOf(it.request(TOPIC.subscribe, { channel: "secret" }))).toBe("unauthorized");
@@ -177,7 +177,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("a late refusal of a closed connection's new credentials does not affect the client's next connection", async () => {
+  test("a refusal of renewed credentials that arrives after a disconnect does not affect the client's next connection", async () => {
     const answers = [Promise.resolve(true)];
     await using it = await world(() => answers.shift() ?? Promise.resolve(false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -205,7 +205,7 @@ describe("new credentials", () => {
     ]);
   });
 
-  test("a refusal does not wait until authorize has decided about the client's other channels", async () => {
+  test("a refusal for one channel takes effect without waiting for authorize to check the client's other channels", async () => {
     await using it = await world(({ identity, name }) =>
       identity.tags === undefined || sleep(it.node.clock, 1_000).then(() => name !== "secret")
     );
@@ -215,7 +215,7 @@ describe("new credentials", () => {
     expect(await it.members("secret")).toEqual([]);
   });
 
-  test("new credentials can replace a channel of a client that is in as many channels as it may", async () => {
+  test("new credentials can swap one channel for another when the client is at its channel limit", async () => {
     await using it = await world(({ identity, name }) => identity.channels === undefined || name !== "0");
     await it.sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
@@ -224,7 +224,7 @@ describe("new credentials", () => {
     expect(await it.members("new")).toEqual(["alice"]);
   });
 
-  test("new credentials of another user are refused, so the connection closes when the old ones expire", async () => {
+  test("new credentials for a different user are refused, so the connection closes when the old ones expire", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
     const renewed: Identity[] = [];
@@ -255,7 +255,7 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
-  test("a client cannot save up requests for new credentials to keep putting off a refusal", async () => {
+  test("a client cannot postpone a refusal indefinitely by saving up credential renewal requests", async () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -284,7 +284,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
-  test("a subscription that was refused for the old credentials is decided again for the new ones", async () => {
+  test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
     await using it = await world(() => answers.shift() ?? Promise.resolve(true));
@@ -329,7 +329,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
-  test("publications keep their order if new credentials arrive while authorize decides", async () => {
+  test("publications keep their order if new credentials arrive while authorize is pending", async () => {
     await using it = await world(async () => {
       await sleep(it.node.clock, 10);
       return true;

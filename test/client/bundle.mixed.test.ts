@@ -29,7 +29,7 @@ describe("the client's bundle", () => {
     expect(source).not.toMatch(/\bimport\b|npm:|require\(/);
   });
 
-  test("the client bundle has at most 12 kB, gzipped", () => {
+  test("the client bundle is at most 12 kB gzipped", () => {
     const bytes = readFileSync(file);
     const gzippedBytes = gzipSync(bytes, { level: 9 }).byteLength;
     report("client bundle", { bytes: bytes.byteLength, gzippedBytes });

@@ -1,4 +1,4 @@
-/** Channels of the SDK while connections end and replies are late. Uses sockets in memory. */
+/** Tests SDK channels under disconnects and late replies. Uses in-memory sockets. */
 import { describe, expect, test } from "bun:test";
 import {
   encodeGoodbye,
@@ -24,7 +24,7 @@ function subscriptions(socket: FakeSocket | undefined): RequestFrame[] {
   );
 }
 
-/** Lets the node accept the latest subscription. */
+/** Makes the node accept the latest subscription. */
 async function accept(socket: () => FakeSocket | undefined, count = 1): Promise<void> {
   await until("a subscription", () => subscriptions(socket()).length === count);
   socket()?.say(encodeReply(subscriptions(socket()).at(-1)?.number ?? 0, ""));
@@ -81,7 +81,7 @@ describe("subscribe()", () => {
     expect(await subscribed).toBe("handler-failed");
   });
 
-  test("subscribe() asks the node again if there was no reply in time", async () => {
+  test("subscribe() retries if the node does not reply in time", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     const client = await node.connect({ clock });
@@ -158,7 +158,7 @@ describe("repeated publications", () => {
     socket.say(concatBytes(head, utf8(`${origin}/${number}`)));
   }
 
-  test("a client drops a publication unless its number is the highest so far from the publishing node", async () => {
+  test("a client drops a publication unless its sequence number is the highest so far from the publishing node", async () => {
     const { client, socket, messages } = await connected();
     for (const number of [5, 5, 4, 9]) broadcast(socket, 1, number);
     broadcast(socket, 2, 1);
@@ -219,7 +219,7 @@ test("the result of members() agrees with the events that arrive in the same tur
   client.close();
 });
 
-test("members() does not apply the events of a lost connection to the list from the next connection", async () => {
+test("members() does not apply presence events from before a reconnect to the list received after it", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
   const client = await node.connect({ clock, reconnect: true });

@@ -114,7 +114,7 @@ describe("closing", () => {
     expect(socket.texts).toEqual([]);
   });
 
-  test("a client reports the close code 1006 if the connection breaks off, on every runtime", async () => {
+  test("a client reports the close code 1006 if the connection drops, on every runtime", async () => {
     const { client, socket } = await connected();
     socket.lose(0);
     expect(await client.closed).toEqual({ code: 1006, reason: "" });
@@ -334,7 +334,7 @@ describe("when the node breaks the protocol", () => {
   );
 });
 
-test("randomly changed frames from a node cause no exception and leave no reader waiting", async () => {
+test("randomly mutated frames from a node cause no exception and leave no reader waiting", async () => {
   const random = seededRandom(firstSeed(7));
   const whole = [
     encodeMessage(utf8("hi")),

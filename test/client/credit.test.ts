@@ -1,6 +1,6 @@
 /**
- * A client tells its node how much of each stream the application has read: it sends credits. Tests these
- * credits, and the progress that the client reports for streams.
+ * Tests stream progress reports, and the credits that tell a node how much of a stream the client's
+ * application has read.
  */
 import { describe, expect, test } from "bun:test";
 import type { FlotillaClient, IncomingProgress, IncomingStream } from "../../src/client/contract.ts";
@@ -26,7 +26,7 @@ const settled = (): Promise<void> => new Promise((resolve) => void setImmediate(
 const bytesOf = (socket: FakeSocket): number[] => socket.of("credit", 1).map(({ bytes }) => bytes);
 
 describe("credits", () => {
-  test("a credit is not sent for data that was not read", async () => {
+  test("a client sends no credit for unread data", async () => {
     const { client, socket, stream } = await streaming();
     for (let chunk = 0; chunk < 16; chunk++) socket.data(1, pattern(64 * KIB));
     const reader = stream.readable.getReader();
@@ -106,7 +106,7 @@ describe("credits", () => {
     client.close();
   });
 
-  test("a credit is not sent after the end has arrived", async () => {
+  test("a client sends no credit after the end of the stream has arrived", async () => {
     const { client, socket, streams } = await connected();
     socket.stream(1, Array.from({ length: 8 }, () => pattern(64 * KIB)));
     await streams[0]?.bytes();
@@ -170,7 +170,7 @@ describe("progress", () => {
     client.close();
   });
 
-  test("the progress of a stream is reported at most once in a turn of the event loop, even if a listener throws, and the last report is the total", async () => {
+  test("the progress of a stream is reported at most once per turn of the event loop, even if a listener throws, and the last report is the total", async () => {
     const { client, socket, stream } = await streaming();
     const told: number[] = [];
     stream.onProgress(() => {

@@ -1,5 +1,5 @@
 /**
- * What happens to clients when their node shuts down. Some clients use the SDK, others do not. Uses real
+ * Tests how clients move when their node shuts down. Some clients use the SDK, others do not. Uses real
  * sockets.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";

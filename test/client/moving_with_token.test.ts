@@ -1,4 +1,4 @@
-/** What happens to clients with a credential in their URL when their node shuts down. */
+/** Tests how clients with a credential in their URL move when their node shuts down. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { connect } from "../../mod.ts";
 import { RawClient } from "../server/raw_client.ts";

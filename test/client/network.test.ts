@@ -130,7 +130,7 @@ describe("when the node sends nothing", () => {
     expect(lost).toEqual(["1006 the node does not answer"]);
   });
 
-  test("heartbeatTimeoutMs sets how long a client waits before it gives up the connection", async () => {
+  test("heartbeatTimeoutMs sets how long a client waits for a silent node before it reconnects", async () => {
     const answersNot = (socket: FakeSocket): void => void (socket.answers = false);
     expect((await silentFor(3_000, answersNot, { heartbeatTimeoutMs: 2_000 })).sockets.length).toBe(2);
     expect((await silentFor(59_000, answersNot, { heartbeatTimeoutMs: 60_000 })).sockets.length).toBe(1);

@@ -81,7 +81,7 @@ const FROM_CLIENT: readonly (readonly [string, Bytes, FromClient])[] = [
 const json = (kind: number, text: string, stream = [0, 0, 0, 1]): Bytes =>
   concatBytes(new Uint8Array(kind === KIND.hello ? [kind] : [kind, ...stream]), utf8(text));
 
-/** Returns whether `decode` throws `malformed`. Other errors are thrown again. */
+/** Returns whether `decode` throws `malformed`. Rethrows other errors. */
 function isRefused(decode: () => unknown): boolean {
   try {
     decode();
@@ -93,11 +93,11 @@ function isRefused(decode: () => unknown): boolean {
 }
 
 describe("encoding and decoding", () => {
-  test.each(TO_CLIENT)("a frame to the client is decoded as it was encoded: %s", (_, frame, meant) => {
+  test.each(TO_CLIENT)("a frame to the client survives an encoding round trip: %s", (_, frame, meant) => {
     expect(decodeToClient(frame)).toEqual(meant);
   });
 
-  test.each(FROM_CLIENT)("a frame to the node is decoded as it was encoded: %s", (_, frame, meant) => {
+  test.each(FROM_CLIENT)("a frame to the node survives an encoding round trip: %s", (_, frame, meant) => {
     expect(decodeFromClient(frame)).toEqual(meant);
   });
 
@@ -107,7 +107,7 @@ describe("encoding and decoding", () => {
     expect(data.kind === "data" && data.payload.buffer === frame.buffer).toBe(true);
   });
 
-  test("a long reason for cancelling a stream is cut between characters", () => {
+  test("a long cancellation reason is truncated at a character boundary", () => {
     const frame = encodeCancel(1, "ä".repeat(1 + CANCEL_REASON_BYTES_MAX / 2) + "x");
     expect(decodeFromClient(frame)).toEqual({
       kind: "cancel",
@@ -167,7 +167,7 @@ describe("malformed frames from the client", () => {
   });
 });
 
-test("randomly changed frames are either decoded or rejected as malformed, on both sides", () => {
+test("randomly mutated frames are either decoded or rejected as malformed, on both sides", () => {
   const random = seededRandom(firstSeed(11));
   const frames = [...TO_CLIENT, ...FROM_CLIENT].map(([, frame]) => frame);
   let refused = 0;

@@ -106,7 +106,7 @@ describe("a client with a real socket", () => {
     expect(await client.closed).toEqual({ code: 4409, reason: "replaced" });
   });
 
-  test("a stream fails when the connection breaks off before the end of the stream has arrived", async () => {
+  test("a stream fails when the connection drops before the end of the stream has arrived", async () => {
     const client = await connect(node.urlOf(), { reconnect: false });
     const reads: Promise<unknown>[] = [];
     client.on("stream", (stream) => void reads.push(stream.bytes().catch((error) => error)));
@@ -150,7 +150,7 @@ describe("connect with a real socket", () => {
     server.close();
   });
 
-  test("connect() rejects with `node-lost` if nobody listens on the port", async () => {
+  test("connect() rejects with `node-lost` if no server is listening on the port", async () => {
     const gone = await RealNode.start();
     const url = gone.urlOf();
     await gone.close();

@@ -40,7 +40,7 @@ describe("streams that arrive", () => {
     client.close();
   });
 
-  test("a stream has the text flag, length and metadata of its sender", async () => {
+  test("a stream exposes the text flag, length and metadata that its sender set", async () => {
     const { client, socket, streams } = await connected();
     socket.begin(9, { text: true, totalBytes: 77, metadata: { name: "a.txt" } });
     socket.begin(10);
@@ -140,7 +140,7 @@ describe("streams that fail", () => {
     },
   );
 
-  test("a stream fails for its reader when it is shorter than its totalBytes", async () => {
+  test("reading a stream fails if the stream is shorter than its totalBytes", async () => {
     const { client, socket, streams } = await connected();
     socket.stream(1, [pattern(9)], { totalBytes: 10 });
     expect(await failureOf(streams[0]?.bytes() as Promise<Bytes>)).toMatchObject({ code: "malformed" });
@@ -188,7 +188,7 @@ describe("streams that fail", () => {
 });
 
 describe("streams that are cancelled", () => {
-  test("a cancelled stream drops the data that arrives after its reader has cancelled it", async () => {
+  test("a stream drops data that arrives after the reader has cancelled", async () => {
     const { client, socket, stream } = await streaming();
     socket.data(1, pattern(10));
     const reader = stream.readable.getReader();

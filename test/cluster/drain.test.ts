@@ -29,7 +29,7 @@ class Crowd {
     this.comeBackMs = comeBackMs;
   }
 
-  /** If set, all nodes share one public URL, and a load balancer leads all clients to this node. */
+  /** If set, all nodes share one public URL, and a load balancer routes all clients to this node. */
   balancedTo: string | undefined;
 
   async node(nodeId: string, options: Partial<ClusterOptions> = {}): Promise<SimClusterNode> {
@@ -135,7 +135,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("shutdown waits only some seconds for clients that connect to no other node, and reports them", async () => {
+  test("shutdown waits only a few seconds for clients that never reconnect, and reports them", async () => {
     const { sim, crowd, nodes: [a] } = await three(65, () => 1e9);
     for (let index = 0; index < 10; index++) crowd.connect(a, `client-${index}`);
     const report = await leave(sim, a);
@@ -333,7 +333,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("a client that always has open requests is moved 2 s before the deadline, and still gets its replies", async () => {
+  test("a client that always has requests in flight is moved 2 s before the deadline, and still gets its replies", async () => {
     const { sim, nodes: [a] } = await three(74);
     const sink = Object.assign(new FakeSink(a.clock), { envelope: encodeMessage });
     a.cluster.registerConnection("alice", {}, sink);
@@ -464,7 +464,7 @@ describe("a node with the option rebalance", () => {
     await sim.stop();
   });
 
-  test("a node with the option `rebalance` moves each client only once, even if a load balancer always leads the client back", async () => {
+  test("a node with the option `rebalance` moves each client only once, even if a load balancer always routes the client back to that node", async () => {
     const sim = new SimCluster(83);
     const crowd = new Crowd(sim);
     crowd.balancedTo = "a";

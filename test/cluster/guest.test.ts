@@ -81,7 +81,7 @@ describe("a guest", () => {
   });
 });
 
-test("a guest without the address of a node is rejected", () => {
+test("createCluster() rejects a guest that is given no node address", () => {
   expect(() => createCluster({ nodeId: "guest", guest: true })).toThrow("nodes must name at least one node");
 });
 

@@ -33,7 +33,7 @@ describe("nextBatchSize", () => {
     expect(sizes).toEqual([1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
   });
 
-  test("the batch size halves, but not below 100, while clients arrive slowly", () => {
+  test("the batch size keeps halving, down to 100, while clients arrive slowly", () => {
     const sizes = [1_000];
     for (let batch = 0; batch < 5; batch++) sizes.push(nextBatchSize(sizes.at(-1) as number, 2_000));
     expect(sizes).toEqual([1_000, 500, 250, 125, 100, 100]);
@@ -45,7 +45,7 @@ describe("nextBatchSize", () => {
 });
 
 describe("Spread", () => {
-  test("clients are distributed in turn over nodes with equally many connections", () => {
+  test("clients are distributed round-robin over nodes with equal connection counts", () => {
     const spread = new Spread();
     spread.update([candidate("a", 10), candidate("b", 10), candidate("c", 10)]);
     expect([spread.next(), spread.next(), spread.next(), spread.next()]).toEqual(["a", "b", "c", "a"]);
@@ -75,7 +75,7 @@ describe("Spread", () => {
 });
 
 describe("the close reason of a redirect", () => {
-  test("a redirect has the origin of the target, the endpoint of the client, and the id that the client chose", () => {
+  test("a redirect URL consists of the target node's origin, the client's endpoint, and the id that the client chose", () => {
     expect(redirectUrl("wss://b.example.com", "/ws", "al ice")).toBe("wss://b.example.com/ws?id=al%20ice");
     expect(redirectUrl("ws://10.0.0.2:8080/", "/chat", null)).toBe("ws://10.0.0.2:8080/chat");
     expect(closeReason("ws://10.0.0.2:8080/chat")).toBe('{"redirect":"ws://10.0.0.2:8080/chat"}');

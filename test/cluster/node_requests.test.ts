@@ -27,7 +27,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("a node can ask itself", async () => {
+  test("a node can send a request to itself", async () => {
     const { sim, a } = await three();
     a.cluster.onNodeRequest("who", (_, { nodeId }) => nodeId);
     expect(await a.cluster.requestNode("a", "who", "")).toBe("a");
@@ -72,7 +72,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("the handler of one node may change its bytes without effect on the other nodes", async () => {
+  test("a handler may modify the request's bytes without affecting the handlers on other nodes", async () => {
     const { sim, a, b, c } = await three();
     const seen: unknown[] = [];
     for (const { cluster } of [a, b, c]) {
@@ -131,7 +131,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("a node can ask itself any number of questions at once", async () => {
+  test("a node can send itself any number of concurrent requests", async () => {
     const { sim, a } = await three();
     a.cluster.onNodeRequest("echo", (data) => data);
     const replies = Array.from({ length: 10_001 }, () => a.cluster.requestNode("a", "echo", "x"));
@@ -174,7 +174,7 @@ describe("requests between nodes", () => {
 });
 
 describe("a node that has just started", () => {
-  /** Starts the node `d`, which meets `a` at once, and waits 5 s for the silent node `c`. */
+  /** Starts the node `d`, which connects to `a` immediately but waits 5 s for the unresponsive node `c`. */
   async function joining(): Promise<{ sim: SimCluster; a: SimClusterNode; cluster: Cluster }> {
     const { sim, a, c } = await three();
     c.clock.pause();
@@ -224,7 +224,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("the wait for the other nodes counts towards timeoutMs", async () => {
+  test("the time that a new node spends waiting for its peers counts towards timeoutMs", async () => {
     const { sim, a, cluster } = await joining();
     a.cluster.onNodeRequest("never", () => new Promise(() => {}));
     const start = sim.clock.now();

@@ -92,7 +92,7 @@ describe("an outbox", () => {
     expect(told).toBe(1);
   });
 
-  test("an outbox closes if a message is sent after the connection has broken off", () => {
+  test("an outbox closes if a message is sent after the connection has dropped", () => {
     const fixture = new Fixture(0, { sinkBytesMax: 100 });
     fixture.send("first");
     fixture.sink.cut();
@@ -210,8 +210,8 @@ describe("leftBytes", () => {
       await clock.advance(1);
     }
     expect(left).toEqual([0, 10, 20, 30, 40, 50, 60]);
-    // The buffer of a socket may also contain WebSocket headers, so it can be longer than all messages
-    // together. Even then, `leftBytes` must not be negative.
+    // A socket's buffer may also contain WebSocket headers, so its size can exceed the total size of the
+    // messages. Even then, `leftBytes` must not be negative.
     sink.bufferedBytes = 1_000;
     expect(outbox.leftBytes).toBe(0);
   });

@@ -105,7 +105,7 @@ describe("a burst of messages in one turn", () => {
     },
   );
 
-  test("a message exactly as long as the queue's limit does not make the client too slow: the next message is accepted", async () => {
+  test("a message exactly as long as the queue's limit does not mark the client as too slow: the next message is accepted", async () => {
     const fixture = new Fixture(0, options);
     await fixture.sendInTurns("x".repeat(1_000), "behind it");
     expect(fixture.outcomes).toEqual([undefined, undefined]);
@@ -120,7 +120,7 @@ describe("a burst of messages in one turn", () => {
 });
 
 describe("a message that the queue does not limit", () => {
-  test("a message that is exempt from the queue's limit does not make the client too slow, even if a long message waits before it", async () => {
+  test("a message that is exempt from the queue's limit does not mark the client as too slow, even if a long message is queued ahead of it", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000 });
     await fixture.sendInTurns("x".repeat(5_000));
     fixture.outbox.send("x", 1, () => {}, Infinity, false);
@@ -164,7 +164,7 @@ describe("the memory for all clients", () => {
     return { clock, memory: node.memory, outboxes, sinks, send };
   }
 
-  test("when the memory for all clients is full, the slowest client is closed, even if it reads a little all the time", async () => {
+  test("when the shared client memory is full, the slowest client is closed, even if it keeps reading slowly", async () => {
     const { clock, memory, sinks, send } = clients([1, 200, 1_000]);
     const slow = send(0, 60);
     for (let tenth = 0; tenth < 20; tenth++) {
@@ -177,7 +177,7 @@ describe("the memory for all clients", () => {
     expect(memory.used).toBe(0);
   });
 
-  test("when the memory for all clients is full and no client is slow, new messages end with the outcome `backpressure`", async () => {
+  test("when the shared client memory is full and no client is slow, new messages end with the outcome `backpressure`", async () => {
     const { clock, outboxes, sinks, send } = clients([100, 100]);
     expect([send(0, 60), send(1, 60)]).toEqual([[], ["backpressure"]]);
     let isWritable = false;

@@ -101,7 +101,7 @@ describe("unknown connections", () => {
     for (const { directory } of it.nodes) expect(directory.stats().repairs).toBe(0);
   });
 
-  test("resolve() remembers for a second that no peer has a connection", async () => {
+  test("resolve() caches a negative result for one second", async () => {
     const it = world([0, 0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -120,7 +120,7 @@ describe("unknown connections", () => {
     expect(count.asked).toBe(2);
   });
 
-  test("concurrent calls of resolve() for one id share one question", async () => {
+  test("concurrent calls of resolve() for one id share one query to the peers", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -206,7 +206,7 @@ describe("unknown connections", () => {
     expect(await alone.directory.resolve("x")).toBeUndefined();
   });
 
-  test("resolve() returns undefined at once, without asking, when too many earlier questions have no answer yet", async () => {
+  test("resolve() returns undefined at once, without asking peers, when too many queries are pending", async () => {
     const it = world([0, 0]);
     const [a] = it.nodes as [Node];
     it.network.joinAll();

@@ -23,7 +23,7 @@ export interface Node {
   readonly nodeId: string;
   readonly links: FakeLinks;
   readonly directory: Directory;
-  /** The connections that this node has lost to other nodes, as the directory has reported to `onLost()`. */
+  /** The connections whose ids other nodes have taken over, as reported to `onLost()`. */
   readonly lost: LocalConnection[];
   /** Registers a connection with a new fake socket. */
   register(connectionId: string, details?: ConnectionDetails): LocalConnection;
@@ -36,7 +36,7 @@ export interface World {
 }
 
 /**
- * Creates one node for each number in `skewsMs`. The number is the error of the node's wall clock. The nodes
+ * Creates one node for each number in `skewsMs`. The number is the skew of the node's wall clock. The nodes
  * are named `a`, `b` and so on, and have no sessions yet.
  */
 export function world(skewsMs: readonly number[], options: Partial<DirectoryOptions> = {}): World {

@@ -152,7 +152,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("a claim with the maximum stamp beats a later register(), and the loss is reported only after that call has returned", async () => {
+  test("a claim with the maximum stamp beats a later register(), and the lost connection is reported only after register() has returned", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -176,7 +176,7 @@ describe("several nodes that claim one id", () => {
     expect(it.network.faults).toEqual([]);
   });
 
-  test("removing a claim that has lost never removes the winning claim, in whatever order frames arrive", async () => {
+  test("removing a losing claim never removes the winning claim, in whatever order frames arrive", async () => {
     const random = seededRandom(3);
     for (let round = 0; round < scale(30, 300); round++) {
       const it = world([0, 0, 0]);
@@ -194,7 +194,7 @@ describe("several nodes that claim one id", () => {
     }
   });
 
-  test("all nodes agree on all owners after random claims, removals, cuts and joins", async () => {
+  test("all nodes agree on all owners after random claims, removals, link failures and reconnects", async () => {
     for (let seed = 0; seed < scale(12, 200); seed++) {
       const random = seededRandom(1_000 + seed);
       const it = world([0, 50, -50, 500]);

@@ -71,7 +71,7 @@ describe("snapshots", () => {
     expect(a.directory.stats().snapshotsSent).toBe(1);
   });
 
-  test("routes stay known while a snapshot is repeated", async () => {
+  test("a node keeps a peer's routes while the peer resends its snapshot", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     fill(a, 20_000);
@@ -90,7 +90,7 @@ describe("snapshots", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("at the end of a repeated snapshot, a node removes all routes that the snapshot did not contain", async () => {
+  test("at the end of a resent snapshot, a node removes all routes that the snapshot did not contain", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -106,7 +106,7 @@ describe("snapshots", () => {
     expect(b.directory.lookup("x-50")?.nodeId).toBe("a");
   });
 
-  test("routes stay known when new snapshots start before the previous ones have ended", async () => {
+  test("a node keeps a peer's routes when the peer starts a new snapshot before finishing the previous one", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();

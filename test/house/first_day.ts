@@ -1,7 +1,7 @@
 /**
- * What a new user tries on the first day, as a program in the user's own project. `getting.mixed.test.ts` copies
- * this file into a project that has only the npm package, and runs it there on each runtime. For each check,
- * prints `passed: TITLE`, or `failed: TITLE` and the error.
+ * Smoke tests for the features that a new user tries first, written as a program in the user's own project.
+ * `getting.mixed.test.ts` copies this file into a project that has only the npm package, and runs it there on
+ * each runtime. For each check, prints `passed: TITLE`, or `failed: TITLE` and the error.
  */
 import assert from "node:assert/strict";
 import { createReadStream, openAsBlob, truncateSync, writeFileSync } from "node:fs";

@@ -30,7 +30,7 @@ import { answer, WORDS } from "../support/words.ts";
 import { startWorker } from "../support/workerd.ts";
 
 const TEST_TIMEOUT_MS = 60_000;
-/** Long enough to build the package and to download others, also on a busy machine. */
+/** Long enough to build this package and download other packages, even on a busy machine. */
 const INSTALL_TIMEOUT_MS = 120_000;
 
 /**
@@ -46,7 +46,7 @@ const PAGE = `<!doctype html>
   window.connect = connect;
 </script>`;
 
-/** The program with a new user's first steps, followed by the files that it imports. */
+/** The smoke test program, followed by the files that it imports. */
 const FIRST_DAY = [
   "test/house/first_day.ts",
   "test/server/own_server.ts",
@@ -235,7 +235,7 @@ export default { fetch: () => new Response(typeof createCluster) };
       TEST_TIMEOUT_MS,
     );
 
-    test("an application in CommonJS can use the adapter for Socket.IO", async () => {
+    test("a CommonJS application can use the Socket.IO adapter", async () => {
       const program = `const { createCluster } = require("flotilla");
 const { Server } = require("socket.io");
 const cluster = createCluster({ nodeId: "a", dev: true });

@@ -1,6 +1,7 @@
 /**
- * Checks that the tests notice when the library lacks a guard: a line that protects nodes or keeps a guarantee.
- * Each test removes one guard of `guards.ts` from a copy of the sources, and expects that `testName` then fails.
+ * Mutation tests for guards: lines of code that protect nodes or uphold a guarantee.
+ * Each test removes one guard listed in `guards.ts` from a copy of the sources, and expects that `testName`
+ * then fails.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";

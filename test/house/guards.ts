@@ -123,7 +123,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#unhandledBytes > UNHANDLED_BYTES_MAX;",
     instead: "this.#unhandledBytes === Infinity;",
     testFile: "test/server/limits.test.ts",
-    testName: "a client has to wait if it sends messages faster than onMessage handles them",
+    testName:
+      "the server applies backpressure to a client that sends messages faster than onMessage handles them",
   },
   {
     harm: "one client takes all of the processor's time with small messages",
@@ -141,7 +142,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "const isLate = this.clock.now() === Infinity + due;",
     testFile: "test/server/limits.test.ts",
     testName:
-      "the rate limit for clients' messages drops while the event loop is overloaded, and recovers soon afterwards",
+      "the client message rate limit is lowered while the event loop is overloaded, and recovers soon afterwards",
   },
   {
     harm: "strangers take all file descriptors of a node",
@@ -167,7 +168,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "while (this.#total > this.#bytesMax) {",
     instead: "while (this.#total === Infinity) {",
     testFile: "test/server/limits.test.ts",
-    testName: "the oldest unfinished message is dropped when all unfinished messages together are too long",
+    testName:
+      "the oldest unfinished message is dropped when the total size of unfinished messages exceeds the limit",
   },
   {
     harm: "a client invents the address from which a trusted proxy forwards its requests",
@@ -193,7 +195,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/connection/slow_consumer.test.ts",
     testName:
-      "when the memory for all clients is full and no client is slow, new messages end with the outcome `backpressure`",
+      "when the shared client memory is full and no client is slow, new messages end with the outcome `backpressure`",
   },
   {
     harm: "strangers use the HTTP API of a node without a token",
@@ -201,7 +203,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "return serving.dev ? notFromPages(serving) : closed(serving);",
     instead: "return notFromPages(serving);",
     testFile: "test/server/api.test.ts",
-    testName: "the API without a token refuses all requests and names the option `apiToken`",
+    testName: "with no token configured, the API refuses all requests with an error that mentions `apiToken`",
   },
   {
     harm: "a caller who may only send messages shuts a node down",
@@ -209,7 +211,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (right !== undefined && covers(right, c.req)) return undefined;",
     instead: "if (right !== undefined) return undefined;",
     testFile: "test/server/api.test.ts",
-    testName: "each token of apiTokens allows only the requests of its scope: `read`, `send` or `all`",
+    testName: "each token in apiTokens allows only requests within its scope: `read`, `send` or `all`",
   },
   {
     harm: "clients take over the connections of others with ?id=",
@@ -227,7 +229,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "const isOpen = secured || dev !== undefined;",
     testFile: "test/server/clients.test.ts",
     testName:
-      "the server refuses other nodes and logs how to set a secret if there is neither a secret nor the option `dev`",
+      "without a secret or the `dev` option, the server refuses other nodes and logs how to set a secret",
   },
   {
     harm: "strangers get a socket on the path of the nodes",
@@ -235,7 +237,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: 'return acceptor.admits(protocol) ? undefined : "this node has another secret";',
     instead: "return undefined;",
     testFile: "test/server/clients.test.ts",
-    testName: "the server refuses strangers, and explains the reason only to the first of them",
+    testName: "the server refuses unauthenticated peers, and tells only the first one why",
   },
   {
     harm: "strangers who connect all the time keep the server so busy that no node can join",
@@ -253,7 +255,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: 'if (path === "") {',
     testFile: "test/server/adapters.test.ts",
     testName:
-      "requests and handshakes that spell a path in an unusual way are refused, because a proxy may not recognize the path",
+      "requests and handshakes with a non-canonical path are refused, because they could bypass a proxy's path rules",
   },
   {
     harm: "a full disk ends Raft until the node is restarted",
@@ -262,7 +264,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/raft/node/reforming.test.ts",
     testName:
-      "a node whose disk is full takes no part in Raft until there is room again, and the others continue",
+      "a node whose disk is full takes no part in Raft until space is freed, and the other nodes continue",
   },
   {
     harm: "clients stay connected with expired credentials",
@@ -306,7 +308,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "< UNANSWERED_MAX",
     instead: "< Infinity",
     testFile: "test/channel/rights.test.ts",
-    testName: "a client cannot save up requests for new credentials to keep putting off a refusal",
+    testName: "a client cannot postpone a refusal indefinitely by saving up credential renewal requests",
   },
   {
     harm: "one client blocks a node with requests for the members of a large channel",
@@ -315,7 +317,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "this.#members(textOf(data))",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that floods the node with members() gets one list in each turn, and none after it has gone",
+      "a client that floods the node with members() gets one list per turn, and none after it disconnects",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
@@ -323,7 +325,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "< LEAVES_MAX",
     instead: "< Infinity",
     testFile: "test/channel/bad_input.test.ts",
-    testName: "a client that joins and leaves 10,000 times a second does not get a slower member closed",
+    testName:
+      "a client that joins and leaves 10,000 times a second does not cause a slower member to be disconnected",
   },
   {
     harm: "one client fills the tables of all nodes with subscriptions",
@@ -345,7 +348,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "this.#take(fragment);",
     testFile: "test/link/recovery.test.ts",
     testName:
-      "a lane delivers each frame once and in order, within its window, despite loss, repetition, reordering and new paths",
+      "a lane delivers each frame once and in order, within its window, despite loss, duplication, reordering and new paths",
   },
   {
     harm: "a message that a node sends again arrives twice",
@@ -354,7 +357,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/link/recovery.test.ts",
     testName:
-      "a lane delivers each frame once and in order, within its window, despite loss, repetition, reordering and new paths",
+      "a lane delivers each frame once and in order, within its window, despite loss, duplication, reordering and new paths",
   },
   {
     harm: "a message to a client that has moved overtakes earlier messages",
@@ -372,7 +375,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: 'for (const call of sent) this.#answered(call, "unsent");',
     testFile: "test/router/moving.test.ts",
     testName:
-      "when a node is lost, messages that still waited at the calling node go to the client's new node in order",
+      "when a node is lost, messages still queued at the calling node go to the client's new node in order",
   },
   {
     harm: "onMessage gets a client's next message before it has handled the previous one",
@@ -483,7 +486,8 @@ const GUARANTEES: readonly Guard[] = [
     guard: "await this.#audiences.confirmed(channelAudience(name));",
     instead: "",
     testFile: "test/channel/channels.test.ts",
-    testName: "a subscriber gets what a distant node publishes right after add() has resolved",
+    testName:
+      "once add() has resolved, the subscriber gets the next publication, even from a high-latency node",
   },
   {
     harm: "a subscriber on a node that has just started misses publications",
@@ -508,7 +512,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName:
-      "publish() counts a node as `unknown` if the node finds no memory for some subscribers by the deadline",
+      "publish() counts a node as `unknown` if the node cannot reserve memory for some subscribers by the deadline",
   },
   {
     harm: "an SDK client that has moved gets a publication twice",
@@ -516,7 +520,8 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (!this.#seen.add(frame)) return;",
     instead: "",
     testFile: "test/client/channels.test.ts",
-    testName: "a client drops a publication unless its number is the highest so far from the publishing node",
+    testName:
+      "a client drops a publication unless its sequence number is the highest so far from the publishing node",
   },
   {
     harm: "SDK clients do not learn that they missed publications during a partition",
@@ -601,7 +606,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/cluster/drain.test.ts",
     testName:
-      "a client that always has open requests is moved 2 s before the deadline, and still gets its replies",
+      "a client that always has requests in flight is moved 2 s before the deadline, and still gets its replies",
   },
   {
     harm: "shutdown ends before onMessage has handled all messages",
@@ -688,7 +693,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (id === sender) continue;",
     instead: "",
     testFile: "test/socket_io/adapter.test.ts",
-    testName: "an event reaches the clients of all servers once, and bytes in it stay bytes",
+    testName: "an event reaches the clients of all servers exactly once, with its binary data intact",
   },
 ];
 

@@ -304,7 +304,7 @@ describe("the library without its runtime adapters", () => {
     expect(wrong).toEqual([]);
   });
 
-  test("the library imports npm packages only in the files that are listed for this", () => {
+  test("the library imports npm packages only in allowlisted files", () => {
     const wrong: string[] = [];
     for (const file of core) {
       const door = DOORS.find((each) => each.file === file)?.packages ?? [];

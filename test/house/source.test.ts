@@ -1,4 +1,4 @@
-/** Rules that every source file must follow, and the links of the documentation. */
+/** Checks the rules that every source file must follow, and the links in the documentation. */
 import { describe, expect, test } from "bun:test";
 import { exists, filesUnder, importsOf, mask, textOf } from "../support/source.ts";
 

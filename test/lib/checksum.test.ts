@@ -3,7 +3,7 @@ import { Checksum, inJavaScript } from "../../src/lib/checksum.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 
-test("a checksum is the CRC-32 of all pieces together", () => {
+test("a checksum is the CRC-32 of the concatenated input", () => {
   const checksum = new Checksum();
   checksum.update(utf8("1234"));
   checksum.update(utf8("56789"));

@@ -70,7 +70,7 @@ describe("Deadlines", () => {
     expect(fired).toEqual(["throws", "soon", "later", "added after it"]);
   });
 
-  test("a deadline can be further away than the longest delay of a timer", async () => {
+  test("a deadline can exceed the maximum timer delay", async () => {
     const clock = new SimClock();
     let fired = 0;
     const deadlines = new Deadlines<string>(clock, () => fired++);

@@ -26,7 +26,7 @@ const asked: string[] = [];
 let folder = "";
 
 /**
- * Returns the response to a question. The server knows `app.default.svc.cluster.local`, does not respond to
+ * Returns the response to a DNS query. The server knows `app.default.svc.cluster.local`, does not respond to
  * names that begin with "silent", and reports that all other names do not exist.
  */
 function answer(question: Uint8Array): Uint8Array | undefined {
@@ -77,7 +77,7 @@ describe("askDns", () => {
     expect(failure).toBe('cannot look up "silent.example.com.": the DNS does not answer');
   });
 
-  test("askDns() sends no questions about IP addresses, names in the hosts file and names of the local network", async () => {
+  test("askDns() sends no queries for IP addresses, names in the hosts file or local network names", async () => {
     const local = ["127.0.0.1", "[::1]", "localhost", "silent.localhost", "silent.local"];
     for (const host of [...local, "silent-host", "silent.alias"]) await askDns(host, signal, folder);
     expect(asked).toEqual([]);
@@ -88,7 +88,7 @@ describe("askDns", () => {
     expect(asked).toEqual(["app.default.svc.cluster.local"]);
   });
 
-  test("askDns() asks for the same names as the system would, in the same order", async () => {
+  test("askDns() queries the same names as the system resolver, in the same order", async () => {
     await askDns("gone.example.com", signal, folder);
     const searched = ["gone.example.com.default.svc.cluster.local", "gone.example.com.cluster.local"];
     expect(asked).toEqual([...searched, "gone.example.com"]);
@@ -122,7 +122,7 @@ test("dial() does not fall back to the system's lookup if the DNS server does no
     const opened = () => ({ message() {}, close() {} });
     dial("ws://silent.example.com.:8080", { opened, failed }, { clock: systemClock, timeoutMs: 4_500 });
   });
-  // On Deno, `dial()` always uses the system's lookup, which does not block other work there. That lookup does
-  // not ask the DNS server of this test, so `dial()` fails on Deno for another reason.
+  // On Deno, `dial()` always uses the system resolver, which is non-blocking there. That resolver bypasses
+  // this test's DNS server, so `dial()` fails with a different error.
   if (!("Deno" in globalThis)) expect(reason).toContain("the DNS does not answer");
 });

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { describeThrown, reasonOf } from "../../src/lib/errors.ts";
 import { consoleLogger } from "../../src/lib/logger.ts";
 
-test("reasonOf returns a text for every value that was thrown, even for a value that cannot be converted to text", () => {
+test("reasonOf returns a string for any thrown value, even one that cannot be converted to a string", () => {
   const throws = {
     toString(): never {
       throw new Error("no text");

@@ -142,7 +142,7 @@ describe("wrapWebSocket", () => {
     expect(lines).toEqual(["close 1006 "]);
   });
 
-  test("a wrapped WebSocket checks bufferedAmount only while bytes are buffered, at first in every turn, then less often", async () => {
+  test("a wrapped WebSocket polls bufferedAmount only while bytes are buffered, at first in every turn, then less often", async () => {
     const { clock, ws, lines, socket } = wrapped();
     socket.send(new Uint8Array(100));
     await clock.advance(1_000);

@@ -101,7 +101,7 @@ describe("handshakes", () => {
     },
   );
 
-  test("handshakes between two nodes lead to one session if each node has confirmed a different handshake", async () => {
+  test("two nodes end up with one session even if each has confirmed a different handshake", async () => {
     const sim = new SimLinks(9, { faults: { latencyMs: 20 }, hints: false });
     const [a, b] = [sim.node("a"), sim.node("b")];
     let fromA = 0;

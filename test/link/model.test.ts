@@ -1,7 +1,4 @@
-/**
- * Checks the guarantees of sessions under random faults. A failure prints the seed with which it can be
- * repeated.
- */
+/** Checks the guarantees of sessions under random faults. A failure prints the seed that reproduces it. */
 import { describe, expect, test } from "bun:test";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { LANES } from "../../src/link/contract.ts";
@@ -158,7 +155,7 @@ class Schedule {
 
 describe("a session under random faults", () => {
   test(
-    "a session delivers frames exactly once and in order through cuts, blocks, loss, pauses, restarts and stops",
+    "a session delivers frames exactly once and in order despite broken and blocked paths, packet loss, pauses, restarts and stops",
     async () => {
       const schedules = scale(30, 2_000);
       const first = firstSeed(1);

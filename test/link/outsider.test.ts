@@ -34,7 +34,7 @@ class Outsider {
     return this.recorded.filter(({ packet }) => packet[0] === PACKET.handshake);
   }
 
-  /** Returns the tag of the newest data packet to `nodeId`. */
+  /** Returns the session tag of the newest data packet to `nodeId`. */
   tagTo(nodeId: string): number {
     const newest = this.recorded.findLast(({ to, packet }) => to === nodeId && packet[0] === PACKET.sealed);
     return newest === undefined ? 0 : viewOf(newest.packet).getUint32(2);

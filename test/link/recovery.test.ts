@@ -139,7 +139,7 @@ describe("recovery", () => {
 
 describe("a lane", () => {
   test(
-    "a lane delivers each frame once and in order, within its window, despite loss, repetition, reordering and new paths",
+    "a lane delivers each frame once and in order, within its window, despite loss, duplication, reordering and new paths",
     () => {
       const frames = fc.array(fc.oneof(fc.nat(300), fc.integer({ min: 0, max: 5_000 })), {
         minLength: 1,

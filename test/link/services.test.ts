@@ -51,7 +51,7 @@ class Failing implements LinkService {
   }
 }
 
-/** Causes calls of all callbacks: sends frames and datagrams, fills a lane, and blocks the network. */
+/** Triggers every service callback: sends frames and datagrams, fills a lane, and blocks the network. */
 async function provoke(sim: SimLinks, a: SimNode, b: SimNode): Promise<void> {
   for (const [from, to] of [[a, b], [b, a]] as const) {
     const session = from.links.session(to.links.nodeId);

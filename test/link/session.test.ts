@@ -32,7 +32,7 @@ describe("a session", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("a session sends only pings while it is idle, and repeats no packet if none is lost", async () => {
+  test("an idle session sends only pings, and retransmits nothing if no packet is lost", async () => {
     const sim = new SimLinks(2);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
@@ -102,7 +102,7 @@ describe("a session", () => {
     await sim.stop();
   });
 
-  test("a session delivers every frame exactly once and in order through loss, repetition, reordering and cuts", async () => {
+  test("a session delivers every frame exactly once and in order despite loss, duplication, reordering and broken paths", async () => {
     const messages = scale(2_000, 20_000);
     const seed = 6;
     const sim = new SimLinks(seed, {

@@ -4,7 +4,7 @@ import { met, numbered, numberOf, SimLinks, TEST_PORT } from "../support/sim_lin
 import { MESSAGES } from "../../src/link/contract.ts";
 
 describe("links", () => {
-  test("the links of a node can be stopped while they start: start() rejects, no timer is left and no packet is sent", async () => {
+  test("a node's links can be stopped during startup: start() rejects, no timer is left and no packet is sent", async () => {
     const sim = new SimLinks(1);
     const a = sim.node("a");
     const started = a.links.start().then(() => "started", (error) => error.code);
@@ -36,7 +36,7 @@ describe("links", () => {
     }
   });
 
-  test("the links of a node refuse options that no peer would accept, and use the default for an option that is undefined", () => {
+  test("a node's links refuse options that no peer would accept, and use the default for an option that is undefined", () => {
     const sim = new SimLinks(1);
     expect(() => sim.node("a", { laneWindowBytes: Infinity })).toThrow(
       "laneWindowBytes must be bytes from 1",
@@ -45,12 +45,12 @@ describe("links", () => {
     sim.node("a", { secret: undefined });
   });
 
-  test("the links of a node refuse a transport whose maximum packet size is too small", () => {
+  test("a node's links refuse a transport whose maximum packet size is too small", () => {
     expect(() => new SimLinks(1, { packetBytesMax: 1_199 }).node("a")).toThrow("1199");
     new SimLinks(1, { packetBytesMax: 1_200 }).node("a");
   });
 
-  test("the links of a node can be stopped before they start and more than once, but can be started only once", async () => {
+  test("a node's links allow stop() before start() and repeated stop() calls, but only one start()", async () => {
     const sim = new SimLinks(2);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await a.links.stop();
@@ -63,7 +63,7 @@ describe("links", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("the links of a node can be stopped at any moment of a handshake, and leave no timer and no session at the peer", async () => {
+  test("stopping a node's links at any point in a handshake leaves no timer running, and the peer keeps no session", async () => {
     for (const lossy of [false, true]) {
       for (let round = 0; round < 24; round++) {
         const sim = new SimLinks(100 + round, {
@@ -90,7 +90,7 @@ describe("links", () => {
     }
   });
 
-  test("the links of a node can be stopped while they probe a peer, and leave no timer", async () => {
+  test("stopping a node's links while they probe a peer leaves no timer running", async () => {
     const sim = new SimLinks(3);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
@@ -106,7 +106,7 @@ describe("links", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("the links of a node connect to a restarted node without a probe if its former run was stopped properly", async () => {
+  test("a node's links connect to a restarted peer without a probe if the peer had shut down cleanly", async () => {
     const sim = new SimLinks(4);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
@@ -122,7 +122,7 @@ describe("links", () => {
     await sim.stop();
   });
 
-  test("the links of a node send all queued frames before they tell the peer that the node stops", async () => {
+  test("a node's links flush all queued frames before telling the peer that the node is stopping", async () => {
     for (const seal of ["always", "never"] as const) {
       const sim = new SimLinks(5, { faults: { latencyMs: 1 }, features: ["lossless"] });
       const [a, b] = [sim.node("a", { seal }), sim.node("b", { seal })];

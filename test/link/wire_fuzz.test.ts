@@ -84,10 +84,7 @@ function decode(packet: Bytes): PacketPlan {
 
 const mutations = fc.array(fc.nat(), { minLength: 1, maxLength: 6 });
 
-/**
- * Returns whether `decoder` succeeds. Returns false if it throws `malformed`, and throws any other error
- * again.
- */
+/** Returns true if `decoder` succeeds and false if it throws `malformed`. Rethrows other errors. */
 function survives(decoder: () => unknown): boolean {
   try {
     decoder();
@@ -99,7 +96,7 @@ function survives(decoder: () => unknown): boolean {
 }
 
 describe("data packets", () => {
-  test("data packets contain what was encoded, and have the calculated length", () => {
+  test("data packets survive an encoding round trip, and have the length that planBytes() predicts", () => {
     fc.assert(
       fc.property(plans, uint48, fc.nat(255), (plan, number, phase) => {
         const packet = encodePacket(PACKET.plain, phase, 0xdead_beef, number, plan);
@@ -117,7 +114,7 @@ describe("data packets", () => {
   }, LIMIT_MS);
 
   test(
-    "decoding a data packet causes no other error than `malformed`, whatever bytes the packet contains",
+    "decoding arbitrary bytes as a data packet either succeeds or throws `malformed`",
     () => {
       let read = 0;
       let refused = 0;
@@ -166,7 +163,7 @@ describe("handshake packets", () => {
   ];
   const nonce = new Uint8Array(12);
 
-  test("a handshake packet is decoded to the message that was encoded", async () => {
+  test("a handshake message survives an encoding round trip", async () => {
     const keys = await ClusterKeys.derive("test", "only the nodes know");
     for (const message of messages) {
       const core = encodeCore(message);

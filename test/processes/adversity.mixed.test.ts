@@ -14,8 +14,8 @@ import { Harm } from "./harm.ts";
 
 const OPTIONS = { pingIntervalMs: 400, peerTimeoutMs: 2_000, deliveryTimeoutMs: 3_000 };
 /**
- * How long the nodes may take to reconnect after the last fault. This includes the peer timeout, the longest
- * pause between two dials, and delays on a busy machine.
+ * How long the nodes may take to reconnect after the last fault. This includes the peer timeout, the maximum
+ * reconnect backoff, and delays on a busy machine.
  */
 const WHOLE_MS = 15_000;
 const EPISODE_MS: number = scale(4_000, 40_000);
@@ -44,8 +44,8 @@ const RESIDENT_BYTES_MAX = 512 * 1_048_576;
 type Figures = Record<string, number>;
 
 /**
- * Expects that a worker uses hardly more file descriptors, timers and memory after the faults than `before`
- * them. Returns what the worker uses now.
+ * Checks for leaks: a worker's file descriptors, timers and memory must be close to their levels `before` the
+ * faults. Returns the current usage.
  */
 async function checkHeld(fleet: Fleet, worker: Worker, before: HeldInAll): Promise<HeldInAll> {
   const name = `${worker.nodeId} on ${worker.runtime}`;
@@ -70,7 +70,7 @@ async function checkHeld(fleet: Fleet, worker: Worker, before: HeldInAll): Promi
  */
 function checkCalm(worker: Worker, from: number): void {
   const ended = worker.log.ends().filter(({ number }) => number > from);
-  // The nodes stop at slightly different times, so the very last messages may have other outcomes than
+  // The nodes stop at slightly different times, so the very last messages may have outcomes other than
   // `delivered`.
   const fine = ["delivered", "not-found", "node-lost", "closed"];
   expect(ended.filter(({ outcome }) => !fine.includes(outcome))).toEqual([]);

@@ -38,8 +38,8 @@ export class BrokerNode implements AsyncDisposable {
   }
 
   /**
-   * Resolves when the node listens. A node listens even if it has not reached its broker. `folder` contains
-   * its source code.
+   * Starts a node from the source code in `folder`. Resolves when the node is listening, which may be before
+   * it has reached its broker.
    */
   static async start(runtime: Runtime, args: readonly string[], folder: string = ROOT): Promise<BrokerNode> {
     const all = ["--port", "0", "--id", `on-${runtime}`, "--secret", "only the nodes know", ...args];

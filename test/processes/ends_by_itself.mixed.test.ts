@@ -1,11 +1,11 @@
-/** The process of a stopped node ends, no matter in which state its clients have left their connections. */
+/** Tests that a stopped node's process exits, whatever state its client connections are in. */
 import net from "node:net";
 import { describe, expect, test } from "bun:test";
 import { RUNTIMES } from "../support/runtimes.ts";
 import { Fleet } from "./fleet.ts";
 
 const PATIENCE_MS = 40_000;
-/** How long a node may take to stop. It waits only a second for clients that do not answer. */
+/** Time limit for a node to stop. The node itself waits only one second for unresponsive clients. */
 const ENDS_MS = 10_000;
 const upgradeAs = (id: string): string =>
   `GET /ws?id=${id} HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\nconnection: upgrade\r\n` +
@@ -13,7 +13,7 @@ const upgradeAs = (id: string): string =>
 
 describe.each(RUNTIMES)("the process of a node on %s", (runtime) => {
   test(
-    "the process of a stopped node ends by itself despite reset connections, incomplete requests and silent clients",
+    "a stopped node's process exits on its own despite reset connections, incomplete requests and silent clients",
     async () => {
       await using fleet = await Fleet.start([runtime]);
       const [worker] = fleet.workers;

@@ -14,7 +14,7 @@ import { Worker } from "./fleet_worker.ts";
 /** On a busy machine, a call may take this much longer than its timeout. */
 const DEADLINE_SLACK_MS = 2_000;
 
-/** The interval at which each node sends messages to all clients, and how many it sends each time. */
+/** Every `TURN_MS`, each node sends `PER_TURN` messages to each client. */
 const TURN_MS = scale(20, 5);
 const PER_TURN = 2;
 
@@ -77,7 +77,7 @@ export class Fleet implements AsyncDisposable {
     }
   }
 
-  /** Whether each of `workers` sees all nodes in `workers` as up and knows all their clients. */
+  /** Whether all `workers` see each other as up and have routes to each other's clients. */
   async isWhole(workers: readonly Worker[] = this.workers): Promise<boolean> {
     for (const worker of workers) {
       const { nodes, connections } = await worker.view();
@@ -107,9 +107,9 @@ export class Fleet implements AsyncDisposable {
   }
 
   /**
-   * Checks the messages from `senders` to the clients of `owners`. None may be repeated or out of order, and
-   * the reported outcomes must be true. Returns how many times each outcome was reported. The clients of
-   * `owners` must have stayed connected, except while their node was killed.
+   * Checks the messages from `senders` to the clients of `owners`. None may be duplicated or out of order,
+   * and the reported outcomes must be accurate. Returns how many times each outcome was reported. The clients
+   * of `owners` must have stayed connected, except while their node was killed.
    */
   check(senders: readonly Worker[], owners: readonly Worker[]): Record<string, number> {
     const counts: Record<string, number> = {};

@@ -18,11 +18,11 @@ export interface WorkerJob {
   readonly log: string;
   /** The connectionIds that get every message. */
   readonly to: readonly string[];
-  /** How many messages each of these connections gets every `turnMs` milliseconds. */
+  /** The number of messages sent to each connection in `to` every `turnMs` milliseconds. */
   readonly perTurn: number;
   readonly turnMs: number;
   readonly firstNumber: number;
-  /** Calls that take longer than this are logged as late, in milliseconds. */
+  /** The call duration, in ms, above which a call is logged as late. */
   readonly deadlineMs: number;
   readonly options: Partial<ClusterOptions>;
 }
@@ -80,10 +80,7 @@ export class Worker {
     return this.#child;
   }
 
-  /**
-   * Starts the node for the first time or again. Each run uses much higher message numbers than the run
-   * before it.
-   */
+  /** Starts or restarts the node. Each run uses much higher message numbers than the run before it. */
   async start(): Promise<void> {
     const job: WorkerJob = { ...this.#job, firstNumber: this.#runs++ * 10_000_000 };
     const file = `${ROOT}/test/processes/worker.ts`;
@@ -147,7 +144,7 @@ export class Worker {
     return readdirSync(`/proc/${this.child.pid}/fd`).length;
   }
 
-  /** Sends SIGTERM to the node and waits until its process has ended by itself. */
+  /** Sends SIGTERM to the node and waits until its process exits. */
   async leave(): Promise<void> {
     this.child.signal("SIGTERM");
     await this.child.ended();

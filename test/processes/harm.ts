@@ -1,7 +1,4 @@
-/**
- * Causes random faults of the processes and connections in a fleet. Up to two faults of processes can
- * overlap.
- */
+/** Injects random process and connection faults into a fleet. Up to two process faults can overlap. */
 import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { type Random, randomBelow } from "../../src/lib/random.ts";
 import { FAULTS } from "../support/tcp_proxy.ts";
@@ -13,7 +10,7 @@ const LOOPS = 2;
 const LASTING_MS_MAX = 4_000;
 const BETWEEN_MS_MAX = 1_500;
 
-/** The probability of each fault of a process. In all other cases, a connection gets a fault. */
+/** The probability of each process fault. The remaining probability goes to connection faults. */
 const PROCESS_HARMS = [
   ["kill", 0.06],
   ["kill while paused", 0.02],
@@ -27,7 +24,7 @@ export class Harm {
   readonly counts: Record<string, number> = {};
   readonly #fleet: Fleet;
   readonly #random: Random;
-  /** Processes that are affected by a fault at the moment. */
+  /** Workers with an active fault. */
   readonly #victims = new Set<Worker>();
   /** The time by which all connection faults will have ended. */
   #lastsUntil = 0;
@@ -38,8 +35,8 @@ export class Harm {
   }
 
   /**
-   * Causes faults for `forMs` milliseconds. Resolves when all processes run again and the faults of all
-   * connections have ended.
+   * Injects faults for `forMs` milliseconds. Resolves when all processes are running again and all connection
+   * faults have ended.
    */
   async causeFaults(forMs: number): Promise<void> {
     const end = performance.now() + forMs;

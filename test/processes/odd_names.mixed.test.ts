@@ -87,7 +87,10 @@ async function connect(node: Node, id: string): Promise<Client> {
   return client;
 }
 
-/** Requests `target` without the checks of an HTTP client. Returns the first line of the answer, if any. */
+/**
+ * Requests `target` over raw TCP to bypass client-side validation. Returns the response's status line, if
+ * any.
+ */
 async function raw(node: Node, target: string): Promise<string> {
   const connection = net.connect(node.port, "127.0.0.1");
   let answer = "";

@@ -1,9 +1,9 @@
-/** A TCP server at the URL of a node's broker. A test can change its behaviour while it runs. */
+/** A TCP server that stands in for a node's broker. Tests can change the server's behaviour on the fly. */
 import http from "node:http";
 import net from "node:net";
 import { WebSocketServer } from "ws";
 
-/** Handles a connection. */
+/** A handler for the stand-in server's incoming TCP connections. */
 export type Answer = (socket: net.Socket) => void;
 
 const NOT_FOUND = http.createServer((_request, response) => response.writeHead(404).end("not here"));

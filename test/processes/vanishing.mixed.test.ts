@@ -12,11 +12,11 @@ import { subprotocolsOf } from "../../transports/ws_subprotocol.ts";
 
 const PATIENCE_MS = 60_000;
 const VANISHING = 1_000;
-/** How many clients connect at the same time. More could exceed the limit of open files. */
+/** The maximum number of concurrent connection attempts. More could exceed the open file limit. */
 const AT_ONCE = 100;
 /**
- * After the test, this many more files may be open than before. Some HTTP connections stay open for further
- * requests.
+ * The allowed increase in open file descriptors during the test, because HTTP keep-alive connections stay
+ * open.
  */
 const DESCRIPTORS_SLACK = 12;
 const SECRET = "only the nodes know";

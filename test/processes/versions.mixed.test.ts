@@ -1,4 +1,4 @@
-/** Two nodes that use different versions of the links' protocol meet over real brokers. */
+/** Tests two nodes with different link protocol versions that connect through real brokers. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

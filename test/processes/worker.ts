@@ -39,9 +39,9 @@ let inFlight = 0;
 let lastTurnAt = performance.now();
 /** How long this process has run, excluding pauses. Call durations are measured with this clock. */
 let awakeMs = 0;
-/** How long Deno may take to end by itself before `endAnyway()` ends it. */
+/** The grace period for a Deno process to exit before `endAnyway()` forces the exit. */
 const DENO_ENDS_MS = 5_000;
-/** If the timer below fires this much later than planned, or even later, the process was paused. */
+/** A gap of at least this length between two timer ticks means that the process was paused. */
 const PAUSED_MS = 500;
 
 function writeDown(): void {
@@ -72,8 +72,8 @@ const timer = setInterval(() => {
 }, job.turnMs);
 
 /**
- * Ends the process if it does not end by itself. Deno never releases a connection that was reset before its
- * upgrade request was answered, and such a connection keeps the process alive.
+ * Forces the process to exit if it does not exit on its own. Deno never releases a connection that was reset
+ * before its upgrade request was answered, and such a connection keeps the process alive.
  */
 function endAnyway(): void {
   const end = (): void => {
@@ -90,7 +90,7 @@ process.once("SIGTERM", () => {
     writeDown();
     await cluster.shutdown();
     await listener.close();
-    // Do not call `process.exit()` here: the tests check that the process ends by itself when it has
+    // Do not call `process.exit()` here: the tests check that the process exits on its own once it has
     // released all resources.
     note(`stopped ${JSON.stringify(await heldNow(shared))}`);
     if ("Deno" in globalThis) endAnyway();

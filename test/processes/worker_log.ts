@@ -14,7 +14,7 @@ const PIECE_BYTES = 1_048_576;
 export class WorkerLog {
   readonly path: string;
   readonly #ends: End[] = [];
-  /** All lines except outcomes and numbers of calls, for example `up b` and `down b timeout`. */
+  /** All lines except outcomes and call counts, for example `up b` and `down b timeout`. */
   readonly #others: string[] = [];
   #highest = 0;
   /** How many calls the worker made before its latest restart. */
@@ -45,7 +45,7 @@ export class WorkerLog {
     return this.#earlierCalls + this.#calls;
   }
 
-  /** Returns the lines that start with `beginning`, except for outcomes and numbers of calls. */
+  /** Returns the log lines that start with `beginning`, excluding outcome and call-count lines. */
   lines(beginning: string): string[] {
     this.#catchUp();
     return this.#others.filter((line) => line.startsWith(beginning));

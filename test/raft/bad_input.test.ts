@@ -7,7 +7,7 @@ import { entry, followerOf, leaderOf, Member } from "./members.ts";
 const NOTHING = new Uint8Array();
 const STRANGER = 77;
 
-/** Returns everything in a member that a message could change. */
+/** Returns all member state that a message could change. */
 function stateOf(member: Member): unknown {
   const progress = [...member.raw.progress()].map(([id, { match, next, state }]) => [id, match, next, state]);
   return { ...member.raw.status(), terms: member.terms, applied: member.applied.length, progress };

@@ -110,7 +110,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     const rest = { nodeId: "b", incoming: [1, 2, 3], witnesses: [3], nodes };
     const own = (nodesToReform: number): Identity => ({ ...identity(2, OURS), nodesToReform });
 
-    test("two nodes give up lost entries and re-form their cluster if no other node can have those entries", () => {
+    test("two nodes abandon lost entries and re-form their cluster if no other node can have those entries", () => {
       const peers = { a: identity(4, null) };
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers })))).toEqual([["a", 4], ["b", 2]]);
       expect(membersOf(judgeMember(scene({ ...rest, own: own(0), peers })))).toBe("run");
@@ -234,7 +234,7 @@ describe("Founder", () => {
     expect(sent.at(-1)).toBe("agree c");
   });
 
-  test("a coordinator ignores the agreement of a node that is not in its plan to form a cluster", () => {
+  test("a coordinator ignores agreement from a node that is not part of the planned cluster", () => {
     const { founder, plans, formed } = makeFounder();
     founder.follow(verdict);
     const clusterId = plans[0]?.clusterId ?? "";
@@ -289,8 +289,8 @@ test("a plan to form a cluster can contain 1,024 members, the maximum size of a 
 });
 
 /**
- * Returns what a leader knows about the members 1 to `size`. `down` lists the disconnected members. The
- * first of them has been disconnected for the longest time.
+ * Returns a leader's view of members 1 to `size`. `down` lists the disconnected members, longest downtime
+ * first.
  */
 function estate(
   voters: number,

@@ -46,7 +46,7 @@ export class Member {
     });
   }
 
-  /** Does all work that is due. Returns the messages that the member sends during this work, in order. */
+  /** Processes all pending `Ready`s. Returns the messages that the member sends, in order. */
   settle(): Message[] {
     const sent: Message[] = [];
     while (this.raw.hasReady()) {

@@ -136,7 +136,7 @@ function describeCodec<Value>(
     }, LIMIT_MS);
 
     test(
-      `altered bytes of a ${name} are refused as malformed, unless they are the encoding of another value`,
+      `a corrupted ${name} is refused as malformed, unless its bytes happen to encode another valid value`,
       () => {
         const mutations = fc.array(fc.nat(), { minLength: 1, maxLength: 6 });
         let read = 0, refused = 0;
@@ -198,7 +198,7 @@ describe("bytes that are not a message", () => {
     expect(accepts(decodeMessage, Uint8Array.from(numbers))).toBe(false);
   });
 
-  test("the error for invalid bytes names what was decoded and what is wrong with the bytes", () => {
+  test("a decoding error states the expected type and what is wrong with the bytes", () => {
     expect(() => decodeMessage(Uint8Array.of(99))).toThrow("read a Raft message: it has the unknown type 99");
     expect(() => decodeEntry(NOTHING)).toThrow("read a Raft entry: it ends too early");
   });

@@ -131,7 +131,7 @@ describe("5.2 leader election", () => {
     expect(drawn).toEqual([10, 11, 12, 13]);
   });
 
-  test("after a split vote, different election timeouts lead to a leader", () => {
+  test("staggered election timeouts resolve a split vote", () => {
     const waits = [10, 17, 19];
     const members = [1, 2, 3].map((id) =>
       new Member(id, [1, 2, 3], { electionTimeoutTicks: () => waits[id - 1] ?? 0 })

@@ -13,8 +13,8 @@ const SEEDS = 12;
 /** The simulator must find a planted bug with one of the seeds from 1 to this number. */
 const HUNT_SEEDS_MAX = 400;
 /**
- * Planted bugs that only about one in several hundred seeds finds. In place of the simulator, the script
- * named here must find them.
+ * Planted bugs that the simulator finds only once in several hundred seeds. Each maps to the script that must
+ * detect it instead.
  */
 const FOUND_BY_SCRIPT = new Map([
   ["a lease remains valid after a leadership transfer", "test/raft/scripts/lease_ends_with_transfer.txt"],
@@ -25,7 +25,7 @@ describe("simulation", () => {
     expect(simulate(7)).toEqual(simulate(7));
   });
 
-  test(`the simulations with the seeds 1 to ${SEEDS} break no rule of Raft, and commit entries`, () => {
+  test(`simulations with seeds 1 to ${SEEDS} commit entries and violate no Raft invariant`, () => {
     const failures: string[] = [];
     for (let seed = 1; seed <= SEEDS; seed++) {
       const { failure, committed } = simulate(seed);

@@ -21,7 +21,7 @@ describe("ChangeLog", () => {
     expect(log.after(4)?.last).toBe(5);
   });
 
-  test("forget() keeps a frame of which a peer has received only some changes", () => {
+  test("forget() keeps a frame if a peer has received only some of its changes", () => {
     const log = new ChangeLog();
     log.put("a", 1, 1);
     log.put("b", 2, 2);

@@ -17,8 +17,7 @@ interface ModelClaim {
 class Model {
   claims: ModelClaim[] = [];
   /**
-   * For each owner that is sending a snapshot: the ids of its claims that the snapshot has not contained so
-   * far.
+   * For each owner that is sending a snapshot: the ids of its claims that the snapshot has not confirmed yet.
    */
   readonly unconfirmed = new Map<number, Set<string>>();
 

@@ -47,7 +47,7 @@ test("isCloseCode() accepts exactly the close codes that the WebSocket protocol 
 });
 
 describe("frames of the router", () => {
-  test("a router frame is decoded to the values that were encoded", () => {
+  test("router frames survive an encode/decode round trip", () => {
     fc.assert(fc.property(message, ({ targets, first, payload, ...header }) => {
       const decoded = decodeMessage(encodeMessage(header, first, targets, new Uint8Array(payload)));
       expect({ ...decoded, payload: [...decoded.payload] }).toEqual({
@@ -64,7 +64,7 @@ describe("frames of the router", () => {
     expect(decodeControl(encodeClose(request))).toEqual({ kind: "close", request });
   });
 
-  test("router frames that were shortened or changed are rejected as malformed, and random bytes cause only FlotillaErrors", () => {
+  test("truncated or corrupted router frames are rejected as malformed, and random bytes cause only FlotillaErrors", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat({ max: 3 }), (bytes, kind) => {
         const frame = new Uint8Array([kind, ...bytes]);

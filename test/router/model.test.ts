@@ -164,7 +164,7 @@ class Simulation {
 
 describe("the router under random faults", () => {
   test(
-    "under random faults, the router delivers messages once and in order, reports true outcomes in time, and releases all memory",
+    "under random faults, the router delivers messages once and in order, reports accurate outcomes by the deadline, and releases all memory",
     async () => {
       const seed = firstSeed(20_261_122);
       const numRuns = scale(300, 5_000);

@@ -19,7 +19,7 @@ describe("when a node is lost", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("when a node is lost, messages that still waited at the calling node go to the client's new node in order", async () => {
+  test("when a node is lost, messages still queued at the calling node go to the client's new node in order", async () => {
     const cluster = new FakeCluster(3);
     cluster.network.laneBytes = 2_000;
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
@@ -38,7 +38,7 @@ describe("when a node is lost", () => {
 });
 
 describe("when a session has ended but the router has not been informed yet", () => {
-  test("a message is not lost if it is sent just after a session has ended: it goes to the next node to which the client connects", async () => {
+  test("a message sent just after the session with the client's node ended is delivered once the client reconnects to another node", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");

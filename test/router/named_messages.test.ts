@@ -82,7 +82,7 @@ describe("a message with a messageId", () => {
     expect(sockets.map(({ received }) => received)).toEqual([["x"], ["x"]]);
   });
 
-  test("a message with a messageId can be sent again if it has not arrived", async () => {
+  test("a message with a messageId can be retried if the first attempt was not delivered", async () => {
     const cluster = new FakeCluster(1, { outbox: { outboxBytesMax: 1_000, slowConsumer: "drop" } });
     const a = cluster.node(0);
     const sink = a.connect("alice", 0);

@@ -5,7 +5,7 @@ import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "./fake_cluster.ts";
 
 describe("a message to one connection", () => {
-  test("a message reaches a connection of the calling node before the call returns, without a frame to other nodes", async () => {
+  test("a message to a local connection is delivered synchronously, without sending a frame to other nodes", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = a.connect("alice");
@@ -39,7 +39,7 @@ describe("a message to one connection", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("a message reaches a connection even if only the connection's own node knows it, and ends with the outcome `not-found` if no node has it", async () => {
+  test("a message reaches a connection whose route has not been replicated yet, and ends as `not-found` if no node owns the connection", async () => {
     const cluster = new FakeCluster(3);
     const [a, , c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     c.sessionWith(a).tamper = () => undefined;
@@ -70,7 +70,7 @@ describe("a message to one connection", () => {
     expect(sink.received).toEqual(["éééé"]);
   });
 
-  test("a message ends with the outcome `too-large` if it is longer than the frames that the client's node accepts, and other messages still arrive", async () => {
+  test("a message ends with the outcome `too-large` if it exceeds the frame size limit of the client's node, and other messages still arrive", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = b.connect("bob");
@@ -144,7 +144,7 @@ describe("a message to many connections", () => {
     expect([before.received, after.received]).toEqual([[], ["hello"]]);
   });
 
-  test("a message to many connections needs one frame for each node and has one outcome for each connection, in the order of the list", async () => {
+  test("a message to many connections uses one frame per node and returns one outcome per connection, in input order", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     a.connect("a1");
@@ -169,13 +169,13 @@ describe("a message to many connections", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("a message to many connections needs a second frame for more than 65,536 connections of one node", async () => {
+  test("a message to more than 65,536 connections on one node needs a second frame", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     b.connect("bob");
     await cluster.clock.advance(5);
     const route = a.directory.lookup("bob");
-    // To save time, all ids lead to the same connection.
+    // To save time, all ids resolve to the same connection.
     a.directory.lookup = () => route;
     const ids = Array.from({ length: 70_000 }, (_, index) => `b${index}`);
     const outcomes = await cluster.run(a.router.deliver(ids, "all"));

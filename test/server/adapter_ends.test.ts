@@ -1,4 +1,4 @@
-/** How the server closes sockets and listeners. Tests the adapter of the runtime that runs the tests. */
+/** Tests how the current runtime's adapter closes sockets and listeners. */
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { encodePong } from "../../src/client_protocol.ts";
@@ -69,7 +69,7 @@ describe("sockets", () => {
     },
   );
 
-  test("a socket sends all earlier messages before the close frame, even to a client that reads late", async () => {
+  test("a socket flushes all buffered messages before the close frame, even to a slow client", async () => {
     const { client, served } = await fixture.raw("/plain");
     client.pause();
     for (let index = 0; index < 256; index++) served.socket.send(new Uint8Array(64 * 1024));
@@ -211,7 +211,7 @@ test("an SDK client still gets pongs, and is not terminated, while the server do
   checked(1);
   expect(checked(5)).toEqual([]);
   socket.arrived(1, 100);
-  // By the next check, the server reads the client's messages again.
+  // By the next check, the server has resumed reading from the client.
   await settings.clock.advance(10_000);
   expect(checked(2)).toEqual([encodePong()]);
 });
@@ -317,6 +317,6 @@ describe("closing the listener", () => {
   );
 });
 
-test("a connection that does not send a whole request is closed after some time", async () => {
+test("a connection that never completes its request times out", async () => {
   await until("both are closed", () => unfinished.every(({ closed }) => closed), 15_000);
 }, 20_000);

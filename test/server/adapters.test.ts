@@ -1,4 +1,4 @@
-/** Requests, upgrades and messages. Tests the adapter of the runtime that runs the tests. */
+/** Tests requests, upgrades and messages with the current runtime's adapter. */
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { silentLogger } from "../../src/lib/logger.ts";
@@ -47,7 +47,7 @@ describe("requests", () => {
     tcp.destroy();
   });
 
-  test("requests and handshakes that spell a path in an unusual way are refused, because a proxy may not recognize the path", async () => {
+  test("requests and handshakes with a non-canonical path are refused, because they could bypass a proxy's path rules", async () => {
     const statusOf = async (path: string, headers: Record<string, string> = {}): Promise<number> => {
       const client = await RawClient.connect(fixture.listener.port, path, headers);
       await until("it is answered", () => client.head !== "" || client.ended);
@@ -81,7 +81,7 @@ describe("requests", () => {
     for (const path of ["/http", "/http?x=/../\\", "http://localhost/http"]) {
       expect([path, await statusOf(path, plain)]).toEqual([path, 200]);
     }
-    // `/http;x=1` is another path than `/http`, and the fixture does not serve it.
+    // `/http;x=1` is a different path from `/http`, and the fixture does not serve it.
     expect(await statusOf("/http;x=1", plain)).toBe(400);
     expect(await statusOf("http://localhost/echo")).toBe(101);
   });
@@ -140,7 +140,7 @@ describe("requests", () => {
     },
   );
 
-  test("a stranger who makes a handler fail again and again cannot fill the log", async () => {
+  test("a client cannot flood the log by making a handler fail repeatedly", async () => {
     const lines: string[] = [];
     const log = (message: string): void => void lines.push(message);
     const listener = await listen({
@@ -240,7 +240,7 @@ describe("upgrades", () => {
     client.destroy();
   });
 
-  test("an upgrade is answered with 400 if the request is not a handshake", async () => {
+  test("a plain HTTP request to a WebSocket route is answered with 400", async () => {
     const response = await fetch(`${fixture.listener.url}/echo`);
     expect(response.status).toBe(400);
     await response.text();
@@ -366,7 +366,7 @@ describe("messages", () => {
     },
   );
 
-  test("the limit of a text message counts bytes in UTF-8, not characters", async () => {
+  test("the size limit for text messages counts UTF-8 bytes, not characters", async () => {
     const { client, served } = await fixture.standard("/plain");
     const closed = closeOf(client);
     client.send("€".repeat(Math.floor(MESSAGE_BYTES_MAX / 3)));
@@ -378,7 +378,7 @@ describe("messages", () => {
 
 describe("backpressure", () => {
   test(
-    "the server buffers all messages for a client that does not read, and calls drain when they were sent",
+    "the server buffers all messages for a client that does not read, and calls drain once the buffer is flushed",
     async () => {
       const { client, served } = await fixture.raw("/plain");
       client.pause();

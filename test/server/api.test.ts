@@ -78,7 +78,7 @@ describe("health", () => {
 });
 
 describe("the API without a token", () => {
-  test("the API without a token refuses all requests and names the option `apiToken`", async () => {
+  test("with no token configured, the API refuses all requests with an error that mentions `apiToken`", async () => {
     cluster.dev = false;
     for (const line of ["GET /api/cluster", "PUT /api/state/k", "POST /api/shutdown"]) {
       const { status, body } = await ask(cluster, line);
@@ -104,7 +104,7 @@ describe("the API without a token", () => {
     },
   );
 
-  test("the API without a token refuses requests from web pages, even from pages of its own host and with the option `dev`", async () => {
+  test("with no token configured, the API refuses requests from web pages, even same-host pages in `dev` mode", async () => {
     expect((await ask(cluster, "GET /api/cluster", { headers: { origin: "http://127.0.0.1:80" } })).status)
       .toBe(403);
     expect(cluster.rejected.origin).toBe(1);
@@ -166,7 +166,7 @@ describe("the API with a token", () => {
     },
   );
 
-  test("each token of apiTokens allows only the requests of its scope: `read`, `send` or `all`", async () => {
+  test("each token in apiTokens allows only requests within its scope: `read`, `send` or `all`", async () => {
     const tokens = { r: "read", s: "send", a: "all" } as const;
     const lines = [
       "GET /api/cluster",
@@ -295,7 +295,7 @@ describe("reading the state of the cluster", () => {
     expect(seen).toEqual([["a", "b"], ["c", "d"], ["e"]]);
   });
 
-  test("GET /api/connections names no next page after the last id, even if the last page is full", async () => {
+  test("GET /api/connections returns `next: null` on the last page, even if that page is full", async () => {
     for (const id of ["a", "b"]) connected(cluster, id);
     expect((await ask(cluster, "GET /api/connections?limit=2")).body).toMatchObject({ next: null });
   });
@@ -365,7 +365,7 @@ describe("requests to leave the cluster", () => {
     expect(cluster.shutdowns).toEqual([{ force: false }, { force: true }]);
   });
 
-  test("POST /api/drain moves the clients away without a shutdown, and DELETE /api/drain cancels this", async () => {
+  test("POST /api/drain moves the clients away without a shutdown, and DELETE /api/drain cancels the drain", async () => {
     expect(await ask(cluster, "POST /api/drain")).toMatchObject({
       status: 202,
       body: { status: "draining" },
@@ -388,7 +388,7 @@ describe("requests to leave the cluster", () => {
     expect(cluster.shutdowns).toEqual([]);
   });
 
-  test("the process survives if the option `shutdown` throws or returns no promise", async () => {
+  test("the process survives if the `shutdown` callback throws or returns no promise", async () => {
     const asked: unknown[] = [];
     const returnsNothing = ((how: unknown) => void asked.push(how)) as unknown as () => Promise<void>;
     const throws = (how: unknown): never => {

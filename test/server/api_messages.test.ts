@@ -8,7 +8,7 @@ beforeEach(() => {
   cluster = new FakeCluster();
 });
 
-test("POST /api/broadcast sends the body to all connections, and counts them", async () => {
+test("POST /api/broadcast sends the body to all connections, and returns the number of recipients", async () => {
   const sinks = [connected(cluster, "alice"), connected(cluster, "bob")];
   const init = { body: "hello" };
   const headers = { "content-type": "text/plain" };
@@ -77,7 +77,7 @@ describe("POST /api/messages/:id", () => {
     expect(cluster.delivered).toEqual([]);
   });
 
-  test("a text that is not UTF-8 is answered with 400", async () => {
+  test("a text body with invalid UTF-8 is answered with 400", async () => {
     const { status, body } = await ask(cluster, "POST /api/messages/alice", {
       init: { body: new Uint8Array([0xff]) },
       headers: { "content-type": "text/plain" },

@@ -44,7 +44,7 @@ describe("the replicated state over HTTP", () => {
     expect((await raw(cluster, "/api/state/k?stale=maybe")).status).toBe(400);
   });
 
-  test("/api/state accepts every character in keys if the URL escapes it", async () => {
+  test("/api/state accepts any URL-encoded character in a key", async () => {
     const cluster = new FakeCluster();
     const key = "a/b c?d#é 日";
     await ask(cluster, `PUT /api/state/${encodeURIComponent(key)}`, put("v"));

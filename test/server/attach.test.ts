@@ -1,4 +1,4 @@
-/** How a node joins a server that the application has started, on each runtime. */
+/** Tests attaching a node to the application's own HTTP server, on each runtime. */
 import { createServer, type IncomingMessage } from "node:http";
 import net, { type AddressInfo } from "node:net";
 import type { Duplex } from "node:stream";
@@ -94,7 +94,7 @@ describe("a server of node:http", () => {
   });
 });
 
-test("an app in the runtime's own server accepts clients through flotillaRoutes()", async () => {
+test("an app on the runtime's native HTTP server accepts clients through flotillaRoutes()", async () => {
   const app = new Hono<ServerBindings>().get("/", (c) => c.text("application"));
   app.route("/", flotillaRoutes(cluster, options));
   const server = await serveApp(app, cluster, options, { attach, bunSockets });
@@ -166,7 +166,7 @@ test("getConnInfo of Hono works in an app that listen() serves", async () => {
   expect(remote).toMatchObject({ address: "127.0.0.1", port: expect.any(Number) });
 });
 
-test("a client is closed with 1008 if too many of its messages wait and its socket cannot be paused, and with 4001 if it has no identity", () => {
+test("a client is closed with 1008 if its message queue overflows on a socket that cannot be paused, and with 4001 if it has no identity", () => {
   const closes: unknown[] = [];
   const listeners: Record<string, (event: SocketEvent) => void> = {};
   const webSocket = {

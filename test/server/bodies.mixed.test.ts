@@ -12,11 +12,11 @@ import { FRAMINGS, Uploader } from "./uploader.ts";
 
 const BODY_BYTES = scale(32, 128) * 1024 * 1024;
 /**
- * The most bytes of a body that the kernel (about 10 MB on Linux) and the runtime buffer together. On a busy
- * machine, Bun reads several megabytes before it pauses the upload.
+ * The maximum number of body bytes that the kernel (about 10 MB on Linux) and the runtime buffer together. On
+ * a busy machine, Bun reads several megabytes before it pauses the upload.
  */
 const UNREAD_BYTES_MAX = 24 * 1024 * 1024;
-/** The uploader counts as stopped when the kernel has accepted no byte for this time, in milliseconds. */
+/** The upload counts as stalled once the kernel has accepted no bytes for this many milliseconds. */
 const STANDSTILL_MS = 500;
 
 describe.each(RUNTIMES)("on %s", (runtime) => {

@@ -1,4 +1,4 @@
-/** Request bodies as streams. Tests the adapter of the runtime that runs the tests. */
+/** Tests streamed request bodies with the current runtime's adapter. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { scale } from "../support/scale.ts";
 import { until } from "../support/until.ts";

@@ -3,7 +3,7 @@ import { Hono } from "../../src/lib/hono.ts";
 import type { Listener, ServerBindings } from "../../src/server/contract.ts";
 import { listen } from "../../src/server/listen.ts";
 
-/** How far a handler has read the body of its request. */
+/** A handler's progress in reading a request body. */
 export interface Reading {
   bytes: number;
   /** `whole`: the handler has read the body to its end. `broken`: reading the body has failed. */

@@ -1,4 +1,4 @@
-/** How messages are sent to Bun's sockets. The sockets are fake, so these tests run on all runtimes. */
+/** Tests sending and batching on Bun's sockets. The sockets are fakes, so these tests run on all runtimes. */
 import { beforeEach, describe, expect, test } from "bun:test";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Socket } from "../../src/lib/socket.ts";
@@ -9,7 +9,7 @@ import { ConnectionLimiter } from "../../src/server/sockets/connection_limiter.t
 import { OpenSockets } from "../../src/server/sockets/open_sockets.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
-/** Records system calls: each is the list of messages that it sends. */
+/** Records each simulated system call in `writes`, as the list of messages sent by that call. */
 class FakeWebSocket implements BunWebSocket {
   readonly data: unknown;
   readyState = 1;
@@ -92,7 +92,7 @@ function nextTurn(): Promise<void> {
 }
 
 describe("the messages of one turn of the event loop", () => {
-  test("a single message is sent immediately, in every turn", async () => {
+  test("messages are sent immediately as long as there is only one per event loop turn", async () => {
     for (const message of ["one", "two", "three"]) {
       socket.send(message);
       expect(webSocket.writes.at(-1)).toEqual([message]);
@@ -113,7 +113,7 @@ describe("the messages of one turn of the event loop", () => {
     expect(webSocket.writes.slice(2)).toEqual([["4", "5"]]);
   });
 
-  test("a socket stops batching messages after a turn with only one message", async () => {
+  test("a socket stops batching messages after an event loop turn with only one message", async () => {
     for (const messages of [["1", "2", "3"], ["4"]]) {
       for (const message of messages) socket.send(message);
       await nextTurn();

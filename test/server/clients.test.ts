@@ -116,7 +116,7 @@ describe("authenticate", () => {
     expect(cluster.connections.get("bob")?.details).toMatchObject({ ownId: false, tags: { tenant: "blue" } });
   });
 
-  test("the option `authenticate` may return the connectionId that ?id= names", async () => {
+  test("`authenticate` may confirm the connectionId that the client requested with ?id=", async () => {
     const listener = await served({ authenticate: () => Promise.resolve({ connectionId: "bob" }) });
     await connect(listener, "/ws?id=bob");
     expect(await onlyConnection()).toBe("bob");
@@ -133,13 +133,13 @@ describe("authenticate", () => {
     },
   );
 
-  test("the option `authenticate` closes the client with 4001 if it returns null", async () => {
+  test("a client is closed with 4001 if `authenticate` returns null", async () => {
     const listener = await served({ authenticate: () => null });
     const client = await connect(listener, "/ws");
     expect(await turnedAway(client)).toEqual({ code: 4001, reason: "unauthorized" });
   });
 
-  test("the option `authenticate` closes the client with 1011 if it throws or rejects", async () => {
+  test("a client is closed with 1011 if `authenticate` throws or rejects", async () => {
     const listener = await served({
       authenticate(request) {
         if (request.url.endsWith("?how=throw")) throw new Error("on purpose");
@@ -166,7 +166,7 @@ describe("authenticate", () => {
     ["a time in seconds", { expiresAt: Date.now() / 1_000 + 60 }],
   ];
   test.each(notIdentities)(
-    "the option `authenticate` closes the client with 1011 if it returns %s instead of an identity",
+    "a client is closed with 1011 if `authenticate` returns %s instead of an identity",
     async (_what, returned) => {
       const listener = await served({ authenticate: () => returned as Identity | null });
       const client = await connect(listener, "/ws");
@@ -254,7 +254,7 @@ describe("a connected client", () => {
     expect(client.frames[1]).toEqual({ opcode: OPCODE.binary, payload: new Uint8Array([1, 2, 3]) });
   });
 
-  test("a client sends messages to onMessage, which gets its connectionId and the cluster", async () => {
+  test("onMessage receives each client message with the client's connectionId and the cluster", async () => {
     const heard: unknown[] = [];
     const listener = await served({
       onMessage: (connectionId, data, from) => void heard.push([connectionId, data, from === cluster]),
@@ -308,7 +308,7 @@ describe("a connected client", () => {
     },
   );
 
-  test("a client is closed with 1011 when onMessage rejects, its next messages are dropped, and the error is logged", async () => {
+  test("when onMessage rejects, the server closes the client with 1011, drops its later messages and logs the error", async () => {
     const errors: unknown[] = [], heard: unknown[] = [];
     cluster.logger = { ...silentLogger, error: (...line) => void errors.push(line) };
     const listener = await served({
@@ -343,7 +343,7 @@ describe("a connected client", () => {
     expect(cluster.rejected["too-large"]).toBe(1);
   });
 
-  test("a client is unregistered when its connection breaks off", async () => {
+  test("a client is unregistered when its connection drops", async () => {
     const listener = await served();
     const client = await connect(listener, "/ws?id=alice");
     await onlyConnection();
@@ -379,7 +379,7 @@ describe("a node that accepts no clients", () => {
     expect(cluster.connections.size).toBe(0);
   });
 
-  test("a node closes new clients with 1001 if it is not running", async () => {
+  test("a node that is not running closes new clients with 1001", async () => {
     const listener = await served();
     cluster.running = false;
     const client = await connect(listener, "/ws");
@@ -419,7 +419,7 @@ describe("serve", () => {
     },
   );
 
-  test("serve() does not show a wrong apiToken in its error message", async () => {
+  test("serve() does not reveal an invalid apiToken in its error message", async () => {
     const error = await served({ apiToken: ["s3cret"] as unknown as string }).catch((thrown: unknown) =>
       thrown
     );
@@ -466,7 +466,7 @@ describe("GET <channelName>", () => {
     },
   );
 
-  test("the server refuses other nodes and logs how to set a secret if there is neither a secret nor the option `dev`", async () => {
+  test("without a secret or the `dev` option, the server refuses other nodes and logs how to set a secret", async () => {
     const warnings: string[] = [];
     cluster.logger = { ...cluster.logger, warn: (message) => void warnings.push(message) };
     const accepted: unknown[] = [];
@@ -489,7 +489,7 @@ describe("GET <channelName>", () => {
     expect((await connect(await served(), "/cluster")).status).toBe(101);
   });
 
-  test("the server refuses strangers, and explains the reason only to the first of them", async () => {
+  test("the server refuses unauthenticated peers, and tells only the first one why", async () => {
     let accepted = 0;
     cluster.acceptor = {
       ...ACCEPTS_ALL,
@@ -511,7 +511,7 @@ describe("GET <channelName>", () => {
     expect([node.status, node.head.includes("known"), accepted]).toEqual([101, true, 1]);
   });
 
-  test("the path for nodes answers 403 to web pages, and 404 if the transport accepts no sockets", async () => {
+  test("the /cluster endpoint answers 403 to web pages, and 404 if the transport accepts no sockets", async () => {
     const without = await connect(await served(), "/cluster");
     expect(without.status).toBe(404);
     cluster.acceptor = ACCEPTS_ALL;

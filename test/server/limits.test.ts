@@ -1,4 +1,4 @@
-/** The limits for clients, and how the server finds out the addresses of clients. */
+/** Tests client limits, and how the server determines a client's address. */
 import { afterEach, describe, expect, test } from "bun:test";
 import { encodeCredit, encodeMessage, SUBPROTOCOL } from "../../src/client_protocol.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
@@ -119,7 +119,7 @@ describe("limits", () => {
     await until("there is room again", async () => (await connect(listener)).status === 101);
   });
 
-  test("a handshake without the header Connection does not count as a client", async () => {
+  test("a handshake without a Connection header does not count towards the connection limit", async () => {
     const { listener } = await served({ limits: { connections: 1 } });
     const incomplete = await RawClient.connect(listener.port, "/ws", { connection: "" });
     ends.push(() => incomplete.destroy());
@@ -128,7 +128,7 @@ describe("limits", () => {
     await until("there is room", async () => (await connect(listener)).status === 101);
   });
 
-  test("a client that reads nothing is disconnected to free memory for new clients", async () => {
+  test("a client that has stopped reading is disconnected to free memory for new clients", async () => {
     let laterMs = 0;
     const clock = { ...systemClock, now: () => systemClock.now() + laterMs };
     const node = await serveNode({ nodeId: "a", dev: true, raft: false, clientBytesMax: 1_048_576, clock });
@@ -153,7 +153,7 @@ describe("limits", () => {
     expect(cluster.stats().rejected["slow-consumer"]).toBe(1);
   });
 
-  test("a broadcast reaches all clients that read, even if its copies together exceed the memory for clients", async () => {
+  test("a broadcast reaches all clients that read, even if the total size of its copies exceeds clientBytesMax", async () => {
     const node = await serveNode({ nodeId: "a", dev: true, raft: false, clientBytesMax: 524_288 });
     ends.push(() => node[Symbol.asyncDispose]());
     const { cluster, listener } = node;
@@ -209,7 +209,7 @@ describe("limits", () => {
     },
   );
 
-  test("the rate limit for clients' messages drops while the event loop is overloaded, and recovers soon afterwards", () => {
+  test("the client message rate limit is lowered while the event loop is overloaded, and recovers soon afterwards", () => {
     let now = 0;
     let test = (): void => {};
     const timer = (_delayMs: number, fire: () => void): Timer => {
@@ -254,7 +254,7 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
-  test("a client has to wait if it sends messages faster than onMessage handles them", async () => {
+  test("the server applies backpressure to a client that sends messages faster than onMessage handles them", async () => {
     const { promise: released, resolve: release } = Promise.withResolvers<void>();
     let handled = 0;
     const { cluster, listener } = await served({
@@ -271,7 +271,7 @@ describe("limits", () => {
       client.send(OPCODE.binary, message);
       client.send(OPCODE.binary, encodeCredit(1, sent, 1));
     }
-    // These frames do not wait for onMessage, so they show how much the server has read.
+    // `clientFrames` bypass the onMessage queue, so their count shows how much the server has read.
     const { clientFrames } = cluster;
     await until("the server reads messages", () => clientFrames.length > 1_000);
     for (let trips = 0; trips < 10; trips++) await (await fetch(`${listener.url}/healthz`)).text();
@@ -288,7 +288,7 @@ function beginning(bytes: number): Uint8Array {
 }
 
 describe("unfinished messages", () => {
-  test("a message counts as unfinished until its last fragment, however its bytes are divided", () => {
+  test("a message counts as unfinished until its last fragment, regardless of chunk boundaries", () => {
     const masked = (
       first: number,
       length: number,
@@ -309,13 +309,13 @@ describe("unfinished messages", () => {
         frames += meter.read(bytes.subarray(at, at + step));
         unfinished.push(meter.unfinishedBytes > 0);
       }
-      // The message is complete as soon as everything before the last ping was read.
+      // The message is complete as soon as everything before the last ping has been read.
       const end = Math.ceil((bytes.length - ping.length) / step);
       expect([step, frames, unfinished.lastIndexOf(true) + 2]).toEqual([step, 5, step === 400 ? 1 : end]);
     }
   });
 
-  test("the oldest unfinished message is dropped when all unfinished messages together are too long", () => {
+  test("the oldest unfinished message is dropped when the total size of unfinished messages exceeds the limit", () => {
     const dropped: string[] = [];
     const messages = new UnfinishedMessages<string>(100_000, (client) => dropped.push(client));
     const meters = new Map(["first", "second", "third"].map((client) => [client, new FrameMeter()]));

@@ -1,4 +1,4 @@
-/** The limits for the length of messages, on real nodes. */
+/** Tests message size limits on real nodes. */
 import { afterEach, expect, test } from "bun:test";
 import { connect, type ServeOptions } from "../../mod.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
@@ -28,7 +28,7 @@ async function startNode(
   return node;
 }
 
-test("binary messages of SDK clients may be as long as those of other clients", async () => {
+test("binary messages from SDK clients have the same size limit as those from plain clients", async () => {
   const lengths: number[] = [];
   const { url } = await startNode("a", [], { onMessage: (_, data) => lengths.push(data.length) });
   await using client = await connect(`${url}/ws`, { reconnect: false });
@@ -39,7 +39,7 @@ test("binary messages of SDK clients may be as long as those of other clients", 
   expect(lengths).toEqual([MESSAGE_BYTES_MAX]);
 });
 
-test("text messages of SDK clients may not be longer than those of other clients", async () => {
+test("text messages from SDK clients have the same size limit as those from plain clients", async () => {
   const lengths: number[] = [];
   const { url } = await startNode("a", [], { onMessage: (_, data) => lengths.push(data.length) });
   await using client = await connect(`${url}/ws`, { reconnect: false });
@@ -49,13 +49,13 @@ test("text messages of SDK clients may not be longer than those of other clients
   expect(lengths).toEqual([MESSAGE_BYTES_MAX]);
 });
 
-test("packets between nodes may be longer than the messages of clients", async () => {
+test("packets between nodes may exceed the size limit for client messages", async () => {
   const a = await startNode("a", []);
   const b = await startNode("b", [a.url]);
   const sink = { bufferedBytes: 0, onDrain: undefined, send: () => true, close() {} };
   a.cluster.registerConnection("alice", {}, sink);
   await until("b knows alice", () => b.cluster.getConnectionNodeId("alice") === "a");
-  // Messages that are sent in one turn of the event loop share packets. This makes the packets long.
+  // Messages sent in the same event loop turn are batched, which produces large packets.
   const calls = Array.from({ length: 50 }, () => b.cluster.routeText("alice", "x".repeat(MESSAGE_BYTES_MAX)));
   expect(new Set(await Promise.all(calls))).toEqual(new Set([true]));
   expect(b.cluster.stats().links).toMatchObject({ sessionsResumed: 0, sessionsEnded: 0 });

@@ -25,7 +25,7 @@ async function startNode(runtime: Runtime, args: readonly string[]): Promise<{ n
   return { node, port: await portOf(node) };
 }
 
-/** Delays the node's shutdown by a second: sends a request without its body, for which the listener waits. */
+/** Delays the node's shutdown by a second, by sending a request whose body never arrives. */
 function holdUp(port: number): net.Socket {
   const unfinished = net.connect(port, "127.0.0.1");
   unfinished.on("error", () => undefined);
@@ -87,7 +87,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   );
 
   test(
-    "when connections exceed its limit of open files, a node keeps its clients and later accepts new ones",
+    "a node that runs out of file descriptors keeps its clients and later accepts new ones",
     async () => {
       const [command, args] = nodeCommand(runtime, ["--port", "0"]);
       const node = startChild("sh", ["-c", 'ulimit -n 64 && exec "$0" "$@"', command, ...args], {
@@ -130,7 +130,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   }, PATIENCE_MS);
 
   test(
-    "a node without --dev refuses strangers behind a local proxy, and prints a curl command with its API token",
+    "a node without --dev refuses unauthenticated requests through a local proxy, and prints a curl command with its API token",
     async () => {
       const { node, port } = await startNode(runtime, ["--dev=false", "--port", "0"]);
       await using proxy = await TcpProxy.start(port);

@@ -38,7 +38,7 @@ describe("the flags of a node", () => {
     });
   });
 
-  test("the flags of a node need no value if they are boolean", () => {
+  test("a node's boolean flags need no value", () => {
     expect(settings(["--dev", "--id", "a"])).toEqual({ dev: true, id: "a" });
     expect(settings(["--dev=false"])).toEqual({ dev: false });
   });
@@ -84,7 +84,7 @@ describe("the flags of a node", () => {
     expect(complaint([], { PORT: "x" })).toBe('PORT must be a port from 0 to 65535, not "x"');
   });
 
-  test("the flags of a node are listed by --help, each with its environment variable", () => {
+  test("--help lists each flag of a node with its environment variable", () => {
     const parsed = parseFlags(["--port", "1", "--help"], () => undefined);
     const help = parsed.kind === "help" ? parsed.text : "";
     const flags =

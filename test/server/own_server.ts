@@ -4,7 +4,7 @@ import type { ServerBindings } from "../../src/server/contract.ts";
 import type { HostedOptions } from "../../src/server/routes.ts";
 import type { ServedCluster } from "../../src/server/serving.ts";
 
-/** The functions to test: those of the sources, or those of the installed package. */
+/** The functions under test, imported from either the source tree or the installed package. */
 type Library = Pick<typeof import("../../mod.ts"), "acceptor" | "attach" | "bunSockets">;
 
 /** The server of an application. */

@@ -1,4 +1,4 @@
-/** How a node serves SDK clients, over real sockets. */
+/** Tests how a node serves SDK clients, over real sockets. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   decodeToClient,

@@ -32,7 +32,10 @@ MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgGhHJ6enwHxZEvKNb
 Z+E/DmKjFIDblDLcS5iPOlCgF6ZT43p+Pr/gwf0JscdcagC9LsPj4zZE
 -----END PRIVATE KEY-----`;
 
-/** Checks every 50 ms instead of every 10 s whether the certificate is new. All other timers are as usual. */
+/**
+ * A clock that shortens the certificate renewal check interval from 10 s to 50 ms. Other timers are
+ * unchanged.
+ */
 const oftenChecking: Clock = {
   now: () => systemClock.now(),
   wallTime: () => systemClock.wallTime(),
@@ -50,7 +53,7 @@ function write(certificate: string, key: string): void {
 
 let names = 0;
 
-/** A connection with TLS, and the text that it has received. */
+/** A TLS connection, and the text that it has received. */
 class Client {
   name: string | undefined;
   received = "";
@@ -124,7 +127,7 @@ test("a node that uses TLS tells the others to connect with wss", async () => {
   await listener.close();
 });
 
-test("listen() rejects a key that does not belong to the certificate", async () => {
+test("listen() rejects a key that does not match the certificate", async () => {
   write(RENEWED, PRIVATE_KEY);
   const listening = listen({ port: 0, tls: files, fetch: () => new Response() });
   expect(await codeOf(listening)).toBe("invalid-option");

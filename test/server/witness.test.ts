@@ -27,7 +27,7 @@ describe("a witness", () => {
     ]);
   });
 
-  test("a witness closes clients with 1001", async () => {
+  test("a witness closes client connections with code 1001", async () => {
     const client = await RawClient.connect(listener.port, "/ws?id=alice");
     await until("the client is closed", () => client.closeFrame() !== undefined);
     expect(client.closeFrame()?.code).toBe(1001);

@@ -3,7 +3,7 @@ import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";
 import { decodeValue } from "../../src/socket_io/values.ts";
 import { until } from "../support/until.ts";
 
-test("acknowledgements that come at the same moment travel in few requests, one after the other", async () => {
+test("simultaneous acknowledgements are batched, with one request in flight at a time", async () => {
   const batches: number[][] = [];
   let open = 0;
   const acknowledgements = new Acknowledgements(async (values) => {
@@ -22,7 +22,7 @@ test("acknowledgements that come at the same moment travel in few requests, one 
   expect(batches.at(-1)).toEqual([2_500]);
 });
 
-test("a value that is nested too deeply to be sent does no harm to the other acknowledgements", async () => {
+test("a value too deeply nested to encode does not affect the other acknowledgements", async () => {
   const sent: unknown[] = [];
   const acknowledgements = new Acknowledgements(async (values) => void sent.push(...values.map(decodeValue)));
   let nested: unknown = [];
@@ -32,7 +32,7 @@ test("a value that is nested too deeply to be sent does no harm to the other ack
   expect(sent).toEqual([1, 2]);
 });
 
-test("long acknowledgements travel in several requests, because nodes refuse a request that is too long", async () => {
+test("large acknowledgements are split across requests to stay within the request size limit", async () => {
   const batches: number[] = [];
   const acknowledgements = new Acknowledgements(async (values) => void batches.push(values.length));
   for (let client = 0; client < 6; client++) acknowledgements.add("x".repeat(600_000));

@@ -10,7 +10,9 @@ import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
 import { connectTo, heardBy, startServer, TestServers } from "./servers.ts";
 
-/** How long tests wait for an answer that never comes. On a busy machine, the other answers need some time. */
+/**
+ * The timeout in tests where one answer never arrives. Long enough for the other answers on a busy machine.
+ */
 const PATIENCE_MS = 1_500;
 
 /**
@@ -34,7 +36,7 @@ async function three(...options: Parameters<typeof TestServers.three>): ReturnTy
 }
 
 describe("events for clients", () => {
-  test("an event reaches the clients of all servers once, and bytes in it stay bytes", async () => {
+  test("an event reaches the clients of all servers exactly once, with its binary data intact", async () => {
     await using servers = await three();
     const heard = heardBy(servers.all, "news");
     servers.all[0].io.emit("news", { photo: Buffer.from([1, 2, 255]), from: "a" });
@@ -72,7 +74,7 @@ describe("events for clients", () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const heard = heardBy(servers.all, "count");
-    // The events must stay in order even if they are emitted in different ways.
+    // The events must stay in order even if they are emitted through different APIs.
     const ways = [
       (number: number) => a.io.emit("count", number),
       (number: number) => a.io.timeout(5_000).emit("count", number, () => {}),
@@ -138,7 +140,7 @@ describe("acknowledgements of clients", () => {
     expect(await remote?.timeout(5_000).emitWithAck("who")).toBe(1);
   });
 
-  test("all servers forget an event that their clients have not acknowledged in time", async () => {
+  test("all servers discard an event's pending acknowledgements after the timeout", async () => {
     await using servers = await three();
     const heard = heardBy(servers.all, "ignored");
     await servers.all[0].io.timeout(20).emitWithAck("ignored").catch(() => {});
@@ -167,7 +169,7 @@ describe("acknowledgements of clients", () => {
 });
 
 describe("sockets of other servers", () => {
-  test("a server finds the sockets of all servers, and can use each of them", async () => {
+  test("fetchSockets() returns usable sockets from all servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     b.socket.data = { name: "Bob", photo: Buffer.from([1]) };
@@ -186,7 +188,7 @@ describe("sockets of other servers", () => {
     expect(await a.io.in("room").fetchSockets()).toEqual([]);
   });
 
-  test("a socket whose data have no JSON form does not hide the other sockets of its server", async () => {
+  test("fetchSockets() returns a server's other sockets when one socket's data cannot be serialized", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
     const data: Record<string, unknown> = {};
@@ -229,7 +231,7 @@ describe("sockets of other servers", () => {
 });
 
 describe("events for other servers", () => {
-  test("an event reaches all other servers, and each can answer", async () => {
+  test("a server-side event reaches all other servers, and each can acknowledge it", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     const heard: unknown[] = [];
@@ -281,7 +283,7 @@ describe("events for other servers", () => {
     expect(open.size).toBe(0);
   });
 
-  test("a listener that throws is logged, and the events after it still arrive", async () => {
+  test("an error thrown by a listener is logged, and later events still arrive", async () => {
     const errors: unknown[] = [];
     const logger: Logger = { ...silentLogger, error: (_, fields) => void errors.push(fields?.["reason"]) };
     await using servers = await three({ logger });
@@ -353,7 +355,7 @@ describe("nodes", () => {
     await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
   });
 
-  test("an adapter gets events although nobody calls init(), as in Socket.IO 4.8.1 and older", async () => {
+  test("an adapter receives events even if init() is never called, as in Socket.IO 4.8.1 and older", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const heard: unknown[] = [];
@@ -365,7 +367,7 @@ describe("nodes", () => {
     expect(heard).toEqual([["news", 1]]);
   });
 
-  test("a server that is closed and then attached again gets the events of the others", async () => {
+  test("a server that is closed and reattached receives events from the other servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     await b.io.close();
@@ -380,7 +382,7 @@ describe("nodes", () => {
     client.disconnect();
   });
 
-  test("events that a server emits while it closes arrive, although its node shuts down at once", async () => {
+  test("events emitted while a server closes are delivered, even if its node shuts down immediately", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const [heard] = heardBy([b], "left");
@@ -451,7 +453,7 @@ describe("nodes", () => {
   });
 });
 
-test("createAdapter() refuses everything that is not a node", () => {
+test("createAdapter() throws if its argument is not a cluster", () => {
   const wrong = createAdapter as (cluster: unknown) => unknown;
   expect(() => wrong(undefined)).toThrow(
     "cannot create an adapter for undefined: it must be what createCluster() returns",

@@ -8,7 +8,7 @@ import { until } from "../support/until.ts";
 const TIMEOUT_MS = 60_000;
 
 test(
-  "a chat runs on three runtimes at once, and goes on without loss or repetition when a server is killed",
+  "a chat runs on three runtimes at once, and continues without lost or duplicate messages when a server is killed",
   async () => {
     await using started = new AsyncDisposableStack();
     const ports: number[] = [];
@@ -24,7 +24,7 @@ test(
     await Promise.all(servers.map((server) => server.waitFor(/nodes 3/, TIMEOUT_MS)));
     const heard: string[][] = [];
     const clients: Socket[] = [];
-    // The clients begin with HTTP and change to a WebSocket, as they do by default.
+    // The clients start with HTTP long polling and upgrade to a WebSocket, as they do by default.
     for (const port of ports) {
       const client = connect(`http://127.0.0.1:${port}`, { forceNew: true });
       started.defer(() => void client.disconnect());
@@ -71,7 +71,7 @@ test(
       expect(rest).toEqual(said[2]?.slice(0, rest.length) ?? []);
     }
 
-    // A server that ends in an orderly way can still tell the others that its clients have left.
+    // A server that shuts down gracefully can still tell the others that its clients have left.
     const left: string[] = [];
     clients[0]?.on("left", (nodeId: string) => void left.push(nodeId));
     servers[1]?.signal("SIGTERM");

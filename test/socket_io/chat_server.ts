@@ -1,4 +1,7 @@
-/** A chat with Socket.IO, on one port with its node. Arguments: nodeId, port, and the port of the first node. */
+/**
+ * A Socket.IO chat server that shares a port with its node. Arguments: nodeId, port, and the port of the
+ * first node.
+ */
 import { createServer } from "node:http";
 import process from "node:process";
 import { Server } from "socket.io";

@@ -40,7 +40,7 @@ test("messages of the same turn are batched, because a node accepts only 10,000 
   expect(batches).toEqual([[long, long], ["1", "2"], ["question"]]);
 });
 
-test("a very long message travels alone, so that no other message is lost if nodes refuse it", async () => {
+test("a very large message gets its own batch, so that no other message is lost if nodes refuse it", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
   const id = servers.join({ namespace: "/", receive: () => undefined });

@@ -91,7 +91,7 @@ export class TestServers implements AsyncDisposable {
   }
 }
 
-/** Records the events with this name that each client gets. */
+/** Records the payloads of `event` that each client receives. */
 export function heardBy(servers: readonly Pick<TestServer, "client">[], event: string): unknown[][] {
   return servers.map(({ client }) => {
     const heard: unknown[] = [];

@@ -29,7 +29,7 @@ const ADAPTER = `class EventEmitterAdapter {
   }
 }`;
 
-/** Replaces every match of `pattern`, which must occur `count` times. */
+/** Replaces every match of `pattern`, and asserts that there are exactly `count` matches. */
 function replaced(text: string, pattern: RegExp, instead: string, count: number): string {
   expect(text.match(pattern)).toHaveLength(count);
   return text.replace(pattern, instead);

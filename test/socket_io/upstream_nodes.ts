@@ -26,7 +26,7 @@ class WatchedNode {
     const members = {
       /** The tests set this to true to see what happens when a message cannot be sent. */
       shouldFailPublish: false,
-      /** How many requests to other nodes have no answer yet. */
+      /** The number of pending requests to other nodes. */
       requests: {
         get size(): number {
           return asking;

@@ -148,7 +148,9 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
   });
 });
 
-/** Sends credits for all bytes that arrive, but for no chunks. Returns a function that stops this. */
+/**
+ * Grants byte credit for all incoming data, but never chunk credit. Returns a function that stops the grants.
+ */
 function creditBytesOnly(sdk: FakeSdk, world: StreamWorld, credited: (bytes: number) => void): () => void {
   let timer = world.sim.clock.timer(1, tick);
   function tick(): void {

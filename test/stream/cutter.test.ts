@@ -1,4 +1,4 @@
-/** Cutting data into chunks: their sizes, UTF-8 characters, and invalid data. */
+/** Tests chunking: chunk sizes, UTF-8 character boundaries and invalid data. */
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { type Bytes, concatBytes, fromUtf8, utf8 } from "../../src/lib/bytes.ts";

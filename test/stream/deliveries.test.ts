@@ -1,7 +1,4 @@
-/**
- * Tests every kind of delivery with streams of different sizes, the reports of their progress, and
- * `openStream()`.
- */
+/** Tests each delivery mode with streams of various sizes, as well as progress reports and `openStream()`. */
 import { describe, expect, test } from "bun:test";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import type { StreamDelivery, StreamProgress } from "../../src/stream/contract.ts";
@@ -21,7 +18,7 @@ const SIZES = [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 40 * CHUNK];
 
 describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
   test.each(SIZES)(
-    "a stream arrives complete with every kind of delivery if it has %i bytes",
+    "a stream of %i bytes arrives complete in every delivery mode",
     async (size) => {
       const world = await StreamWorld.of(nodes);
       const [plain, chunked] = [world.b.connect("plain"), world.b.connect("chunked")];
@@ -56,7 +53,7 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
 describe.each(PLACES)("a stream of text to a client %s", (_, nodes) => {
   const text = "aä€😀\ufeff".repeat(7_000);
 
-  test("a stream of text arrives as text with every kind of delivery", async () => {
+  test("a stream of text arrives as text in every delivery mode", async () => {
     const world = await StreamWorld.of(nodes);
     const [plain, chunked] = [world.b.connect("plain"), world.b.connect("chunked")];
     const sdk = world.b.connectSdk("sdk");
@@ -150,7 +147,7 @@ describe("a stream", () => {
 });
 
 describe("onProgress", () => {
-  test("onProgress is called with growing numbers until the whole stream has arrived", async () => {
+  test("onProgress reports increasing byte counts until the whole stream has arrived", async () => {
     const world = await StreamWorld.of(2);
     const sdk = world.b.connectSdk("sdk", 1_000);
     await world.ready();

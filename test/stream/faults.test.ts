@@ -67,8 +67,8 @@ describe("a stream to another node", () => {
       await world.sim.clock.advance(100);
       if (when !== "opening") kill(world, world.b);
       const { outcome } = await world.run(call);
-      // If the node crashes before the stream is open, two timeouts of equal length run. The outcome depends
-      // on which of them ends first.
+      // If the node crashes before the stream is open, two timeouts of equal length race. The outcome depends
+      // on which fires first.
       expect(["node-lost", "timeout"].includes(outcome)).toBe(true);
       if (when !== "opening") expect(outcome).toBe("node-lost");
       await world.sim.clock.advance(3_000);

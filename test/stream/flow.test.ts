@@ -97,8 +97,7 @@ describe.each(PLACES)("a stream to a slow client %s", (_, nodes) => {
       await world.sim.clock.advance(150);
       const began = world.sim.clock.now();
       expect(await world.run(world.a.cluster.routeMessage("x", "now"))).toBe(true);
-      // The message waits only for the stream data that are already in the outbox, and their amount is
-      // limited.
+      // The message is delayed only by the bounded amount of stream data already in the outbox.
       expect(world.sim.clock.now() - began).toBeLessThan(250);
     }
     expect(await world.run(call)).toBe(true);

@@ -78,7 +78,7 @@ describe("a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream releases all its resources when it is opened and abandoned, even 1,000 times", async () => {
+  test("1,000 streams that are opened and abandoned release all their resources", async () => {
     const world = await StreamWorld.of(2);
     const sdks = [world.b.connectSdk("x"), world.b.connectSdk("y", 1_000)];
     await world.ready();
@@ -112,7 +112,7 @@ describe("streams to clients that read slowly", () => {
     const send = (id: string) => world.a.cluster.deliverStream(id, new Source(zeros(20)).readable);
     for (const sdk of slow) sdk.reading = false;
     const held = slow.flatMap((_, index) => Array.from({ length: 8 }, () => send(`${index + 1}`)));
-    // The clients confirm a little every second, so that their streams never count as stalled.
+    // The clients grant a little credit every second, so that their streams never count as stalled.
     for (let second = 0; second < 5; second++) {
       await world.sim.clock.advance(1_000);
       for (const sdk of slow) for (const { number } of sdk.streams) sdk.say(encodeCredit(number, second, 0));

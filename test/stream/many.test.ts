@@ -51,7 +51,7 @@ describe("a stream to many connections", () => {
   });
 
   test("a stream reaches all of 1,000 connections although 500 of them move to another node while the stream opens", async () => {
-    // The link is slow, so node b's answer to the opening of the stream arrives in several parts.
+    // The link is slow, so node b's reply to the stream's opening frame arrives in several parts.
     const faults = { latencyMs: 1, bytesPerSecond: 1_000_000 };
     const world = await StreamWorld.of(3, { hub: { packetBytesMax: 1_400, features: ["lossless"], faults } });
     const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);

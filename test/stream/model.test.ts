@@ -2,7 +2,7 @@
  * Random streams between three nodes, while clients close or stop reading, links fail and nodes crash. The
  * test checks the guarantees of streams:
  * - Data arrive in order and unchanged.
- * - Each call ends once, in time and with a true outcome.
+ * - Each call ends exactly once, in time and with an accurate outcome.
  * - Memory use is bounded, and streams that have ended use no memory.
  */
 import { describe, expect, test } from "bun:test";
@@ -25,8 +25,8 @@ const STALL_MS = 800;
 const IDLE_MS = 500;
 
 /**
- * What a source does after it has yielded its last data. `wrong-length`: the source ends, but has yielded
- * fewer bytes than the `totalBytes` of the call.
+ * A source's behaviour after its last piece. `wrong-length`: the source ends, but has yielded fewer bytes
+ * than the `totalBytes` of the call.
  */
 type Ending = "whole" | "fails" | "silent" | "wrong-length";
 
@@ -126,7 +126,7 @@ const worlds = fc.record({
 });
 type World = typeof worlds extends fc.Arbitrary<infer Value> ? Value : never;
 
-/** A call that sends a stream, and its results. */
+/** A record of one streaming call and its results. */
 interface Called {
   readonly step: Extract<Step, { kind: "stream" }>;
   readonly whole: Uint8Array<ArrayBuffer>;
@@ -264,8 +264,7 @@ class Simulation {
   checkBounds(clientBytesMax: number): void {
     for (const { cluster } of this.alive) {
       const { streams, queuedBytes } = cluster.stats();
-      // One stream may need more memory than the limit. It is still accepted if no memory is reserved for
-      // other streams.
+      // A single stream may exceed the memory limit, provided that no other stream has reserved memory.
       const most = Math.max(clientBytesMax, MESSAGE_BYTES_MAX + WINDOW_BYTES) + WINDOW_BYTES;
       expect(streams.reservedBytes).toBeGreaterThanOrEqual(0);
       expect(streams.reservedBytes).toBeLessThanOrEqual(most);
@@ -277,7 +276,7 @@ class Simulation {
 
 describe("streams under random faults", () => {
   test(
-    "under random faults, streams arrive in order and unchanged, end once with a true outcome, and release all their resources",
+    "under random faults, streams arrive in order and unchanged, end once with an accurate outcome, and release all their resources",
     async () => {
       const seed = firstSeed(20_270_119);
       const numRuns = scale(40, 3_000);
@@ -304,8 +303,7 @@ async function check({ seed, faults, clientBytesMax, steps }: World): Promise<vo
     await simulation.apply(step);
     simulation.checkBounds(clientBytesMax);
   }
-  // Streams that wait for a client time out now. Then all clients read again, so that the outboxes become
-  // empty.
+  // Streams blocked on a client time out now. Then all clients resume reading, so the outboxes drain.
   await streamWorld.sim.clock.advance(10_000);
   for (const sinks of simulation.sinks.values()) for (const sink of sinks) sink.bytesPerMs = Infinity;
   await streamWorld.sim.clock.advance(3_000);
@@ -350,7 +348,8 @@ function checkResults(simulation: Simulation, number: number, { step, whole, res
 }
 
 /**
- * Returns whether a socket of the connection has received the whole stream in the requested kind of delivery.
+ * Returns whether any of the connection's sockets has received the whole stream in the requested delivery
+ * mode.
  */
 function got(
   simulation: Simulation,
@@ -373,7 +372,7 @@ function got(
   });
 }
 
-/** Returns whether some of the messages, joined in order, are equal to `whole`. */
+/** Returns whether a subsequence of the messages concatenates to `whole`. */
 function contains(messages: readonly Uint8Array[], whole: Uint8Array): boolean {
   let at = 0;
   for (const message of messages) {
@@ -384,7 +383,7 @@ function contains(messages: readonly Uint8Array[], whole: Uint8Array): boolean {
   return at === whole.byteLength;
 }
 
-/** Checks that an SDK client has received the beginning of each stream unchanged. */
+/** Checks that an SDK client has received an intact prefix of each stream. */
 function checkSdk(simulation: Simulation, sdk: FakeSdk): void {
   for (const stream of sdk.streams) {
     const called = simulation.calls[stream.head.metadata as number] as Called;

@@ -17,7 +17,7 @@ import { until } from "../support/until.ts";
 
 const CHUNK = 65_536;
 const WORDS = ["Grüße", " aus", " Zürich", " 😀", "!"];
-/** The longest time for which a word may wait for more data before it is sent, in milliseconds. */
+/** The maximum time that a word may be buffered before it is sent, in milliseconds. */
 const WAIT_MS_MAX = 20;
 
 /** Resolves after `ms` milliseconds of virtual time. */

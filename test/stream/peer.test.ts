@@ -46,7 +46,7 @@ class FakeSession implements Session {
   live = true;
   /** How many more frames the STREAMS lane accepts before it is full. */
   room = Infinity;
-  /** The longest frame that the lane accepts. It refuses longer frames as if it were full. */
+  /** The maximum frame size. The lane refuses larger frames as if it were full. */
   bytesMax = Infinity;
   readonly sent: { readonly lane: Lane; readonly frame: Bytes }[] = [];
 
@@ -210,7 +210,7 @@ describe("streams to a peer whose lane is full", () => {
     expect(peer.size).toBe(0);
   });
 
-  test("streams to a peer whose lane is full drop their waiting data when they are aborted, but still send the abort frame", () => {
+  test("streams to a peer whose lane is full drop their queued data when they are aborted, but still send the abort frame", () => {
     const fixture = new Fixture();
     const { session, peer, host } = fixture;
     const leg = fixture.open();
@@ -312,7 +312,7 @@ describe("a caller that breaks the protocol", () => {
     expect(taken).toBeLessThan(3_000);
   });
 
-  test("frames after the end of a stream, and an end with wrong counts, are rejected as malformed", () => {
+  test("frames after the end of a stream, and an end frame with wrong counts, are rejected as malformed", () => {
     for (const [bytes, chunks] of [[6, 1], [5, 2], [0, 0]] as const) {
       const { say } = opened();
       say(dataFrame(0, pattern(5)));

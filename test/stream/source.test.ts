@@ -1,4 +1,4 @@
-/** Everything that a call accepts as the source of a stream. */
+/** Tests every supported type of stream source. */
 import { describe, expect, test } from "bun:test";
 import { Readable } from "node:stream";
 import { utf8 } from "../../src/lib/bytes.ts";
@@ -45,7 +45,7 @@ describe("the source of a stream", () => {
     await until("the source is closed", () => closed);
   });
 
-  test("the source of a stream reports its error even if it is a `Readable` of Node that failed before it was read", async () => {
+  test("a Node `Readable` used as a source reports its error even if it failed before the first read", async () => {
     const source = new Readable({ read() {} });
     const { readable } = openSource(source);
     source.destroy(new Error("no such file"));

@@ -1,4 +1,4 @@
-/** All ways to connect nodes through a broker. They share one Redis and one RabbitMQ. */
+/** The supported broker configurations. They share one Redis and one RabbitMQ server. */
 import { startUpstashServer } from "../../examples/upstash_server.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import { someRabbitMq } from "./rabbitmq.ts";

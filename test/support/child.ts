@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import process from "node:process";
 
-/** How many characters of a child's output are kept. The oldest ones are dropped first. */
+/** The maximum number of output characters kept per child. The oldest are dropped first. */
 const OUTPUT_CHARS_MAX = 256_000;
 /** The default timeout of `waitFor()` and `ended()`. */
 const WAIT_MS = 30_000;
@@ -14,7 +14,7 @@ const WAIT_MS = 30_000;
 const running = new Set<() => void>();
 process.on("exit", () => running.forEach((kill) => kill()));
 
-/** How a child process ended. */
+/** The result of a child process that has exited. */
 export interface Ended {
   /** The exit code, or null when a signal ended the process. */
   readonly code: number | null;

@@ -13,8 +13,8 @@ import type { ClusterTransport, Path, TransportFeature, TransportSink } from "..
 export interface World extends AsyncDisposable {
   readonly clock: Clock;
   /**
-   * Creates a transport that can reach all others of this world. Calling this again for a node whose
-   * transport was stopped simulates a restart of the node.
+   * Creates a transport that can reach every other transport in this World. Calling this again for a node
+   * whose transport was stopped simulates a restart of the node.
    */
   transport(nodeId: string): Promise<ClusterTransport>;
   /** Resolves when `condition` holds. Rejects with an error that names `what` when that takes too long. */
@@ -46,7 +46,7 @@ class Station implements TransportSink {
   readonly transport: ClusterTransport;
   readonly received: { from: string; packet: Bytes }[] = [];
   readonly gone: string[] = [];
-  /** Nodes that have sent a probe and have not gone since then. */
+  /** Nodes that have sent a probe and have not been reported gone since. */
   readonly met = new Set<string>();
   readonly open = new Map<string, Set<Path>>();
   readonly #proving = new Map<string, Path>();

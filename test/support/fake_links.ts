@@ -1,5 +1,5 @@
 /**
- * Fake links in memory and virtual time. They guarantee the same as real links, and no more:
+ * Fake links in memory and virtual time. They give exactly the guarantees of real links:
  * - Each lane delivers its frames in order. Frames of different lanes can overtake each other.
  * - The messages lane and the streams lane are full when too many bytes are in flight.
  * - When a session ends, all frames in flight are lost, and one node can notice the end later than the other.
@@ -13,7 +13,7 @@ import { CONTROL, LANES } from "../../src/link/contract.ts";
 interface LaneState {
   /** Frames in flight, oldest first. */
   readonly frames: { port: number; frame: Bytes; arrivesAt: number }[];
-  /** The bytes of the frames that are not acknowledged yet. */
+  /** The total size of unacknowledged frames, in bytes. */
   pendingBytes: number;
   refused: boolean;
 }
@@ -27,7 +27,7 @@ export class FakeSession implements Session {
   /** How many frames this node has sent on each lane. */
   readonly sentFrames: Record<Lane, number> = [0, 0, 0];
   sentBytes = 0;
-  /** The most bytes that have waited on one lane. */
+  /** The peak number of pending bytes on any one lane. */
   mostPendingBytes = 0;
   /** Simulates faults: returns the frame that arrives in place of `frame`, or undefined to lose `frame`. */
   tamper: (frame: Bytes) => Bytes | undefined = (frame) => frame;
@@ -158,11 +158,9 @@ export class FakeNetwork {
   readonly clock: Clock;
   /** The errors that services threw when they received frames. */
   readonly faults: unknown[] = [];
-  /**
-   * Returns how many milliseconds the next frame needs to arrive. Frames of one lane still arrive in order.
-   */
+  /** Returns the next frame's latency in milliseconds. Frames of one lane still arrive in order. */
   delayMs: () => number = () => 1;
-  /** How many bytes may be in flight on the messages lane and on the streams lane. */
+  /** The maximum number of bytes in flight per lane, for the messages and streams lanes. */
   laneBytes = 1_048_576;
   readonly #nodes = new Map<string, FakeLinks>();
 
@@ -203,8 +201,8 @@ export class FakeNetwork {
   }
 
   /**
-   * Ends a session. The other node notices this `laterMs` milliseconds later. Everything that it sends until
-   * then is lost.
+   * Ends a session. The other node notices this `laterMs` milliseconds later. Frames that it sends in the
+   * meantime are lost.
    */
   end(session: FakeSession, reason: DownReason, laterMs: number): void {
     session.end(reason);

@@ -63,7 +63,7 @@ export function shareNodeModules(clone: Folder): void {
 
 /** A program on a terminal, where every permission prompt is answered with yes. */
 export interface OnTerminal extends AsyncDisposable {
-  /** What the terminal has shown so far. */
+  /** The terminal's output so far. */
   readonly output: string;
   /** How many permission prompts the program has shown. */
   readonly questions: number;
@@ -145,7 +145,7 @@ export async function serveFolder(folder: string): Promise<WebServer> {
 }
 
 /**
- * Returns a user's program that starts two nodes, connects a client to one of them and sends a message to the
+ * Returns a sample program that starts two nodes, connects a client to one of them and sends a message to the
  * client from the other.
  */
 export const programImporting = (specifier: string): string =>
@@ -168,7 +168,7 @@ for (const listener of [served, serving]) await listener.close();
 `;
 
 /**
- * Returns a user's program that imports several modules of the package, and prints the type of one export of
+ * Returns a sample program that imports several modules of the package, and prints the type of one export of
  * each.
  */
 export const programImportingAll = (modules: Readonly<Record<string, string>>): string =>

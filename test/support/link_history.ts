@@ -4,7 +4,7 @@ import { type Lane, LANES, type SendResult, type Session } from "../../src/link/
 import type { LinkSession } from "../../src/link/session.ts";
 import { type SimNode, TEST_PORT } from "./sim_links.ts";
 
-/** What one of the two nodes of a session has sent and received. */
+/** One end of a session, with the frames that it has sent and received. */
 interface End {
   readonly sessionId: string;
   /** The id of the node's incarnation. A restarted node gets a new one. */
@@ -100,7 +100,7 @@ export class LinkHistory {
     return this.breaches;
   }
 
-  /** How many live sessions the nodes have. A session between two nodes counts once for each of them. */
+  /** The number of live session ends. A session between two nodes counts twice. */
   get live(): number {
     return [...this.#ends.values()].filter(({ ended }) => !ended).length;
   }
@@ -120,7 +120,7 @@ function framed(number: number, bytes: number): Bytes {
   return out;
 }
 
-/** Returns the number of a payload, negated if the filler bytes are wrong. */
+/** Returns the frame number stored in a payload, negated if the filler bytes are wrong. */
 function readNumber(payload: Bytes): number {
   const number = new DataView(payload.buffer, payload.byteOffset).getUint32(0);
   return payload.subarray(4).every((byte) => byte === (number & 0xff)) ? number : -number;

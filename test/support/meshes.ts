@@ -1,4 +1,4 @@
-/** The ways to connect nodes (WebSockets, Redis), so that one test can run with each of them. */
+/** The transport setups (WebSockets, Redis), so that one test can run with each of them. */
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import { startRedis } from "./redis.ts";
 

@@ -1,8 +1,8 @@
 import { type Bytes, concatBytes } from "../../src/lib/bytes.ts";
 
 /**
- * Returns a copy of `packet` with one mutation for each number in `changes`: a changed byte, a cut or a
- * repetition.
+ * Returns a copy of `packet` with one mutation for each number in `changes`: a changed byte, a truncation or
+ * a duplicated tail.
  */
 export function mutated(packet: Bytes, changes: readonly number[]): Bytes {
   let out = packet.slice();

@@ -25,7 +25,7 @@ export const ODD_NAMES: readonly string[] = [
   "a",
   "\u0430",
   "\uff41",
-  // Letters whose upper or lower case has another length or is ambiguous.
+  // Letters whose case mapping is ambiguous or changes their length.
   "\u0130\u0131\u00df\u1e9e",
   "\u01c5",
   // Right-to-left text, and characters that change the text direction.

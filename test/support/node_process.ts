@@ -8,7 +8,7 @@ export const CLEAN_ENV: Readonly<Record<string, undefined>> = {
   FLOTILLA_NODES: undefined,
 };
 
-/** Waits until the node that runs `examples/node.ts` in the process `node` listens, and returns its port. */
+/** Waits until the `examples/node.ts` child process is listening, and returns its port. */
 export async function portOf(node: Child): Promise<number> {
   const [, port] = await node.waitFor(/^listening on http:\/\/127\.0\.0\.1:(\d+) as .+$/m);
   return Number(port);

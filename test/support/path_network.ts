@@ -135,8 +135,8 @@ export class PathNetwork {
   }
 
   /**
-   * Creates a path between a node and an attacker who claims the nodeId `claimed`. If `lured` is true, the
-   * node has opened the path. If it is false, the attacker has opened it. Returns the attacker's end.
+   * Creates a path between a node and an attacker who claims the nodeId `claimed`. The initiator is the node
+   * if `lured` is true, otherwise the attacker. Returns the attacker's end.
    */
   intrude(transport: PathTransport, claimed: string, lured = false): TestPath {
     const [opened, accepted] = lured ? this.#pair(claimed, "") : this.#pair("", claimed);

@@ -13,14 +13,14 @@ import { ServerProcess } from "./server_process.ts";
 
 /** RabbitMQ takes about ten seconds to start on an idle machine. */
 const START_MS_MAX = 90_000;
-/** Debian's server script. The script on the PATH is not usable here: it first changes the user. */
+/** Debian's server script. The script on the PATH is not usable here: it switches to another system user. */
 const SERVER = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 /**
  * Calls functions in a running Erlang VM. `rabbitmqctl` would take two seconds of processor time per call.
  */
 const CALL = "/usr/bin/erl_call";
 
-/** A server that only one test uses, so that the test may stop or break it. */
+/** A server dedicated to one test, which may stop it or inject faults. */
 export interface RabbitMq extends AsyncDisposable {
   readonly url: string;
   readonly server: ServerProcess;
@@ -99,7 +99,7 @@ async function environmentFor(folder: string, port: number): Promise<Record<stri
     RABBITMQ_CONFIG_FILE: config,
     RABBITMQ_CONF_ENV_FILE: "/dev/null",
     RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: "-kernel inet_dist_use_interface {127,0,0,1} -noinput",
-    // Makes the start script replace itself by the Erlang VM, so that signals reach the VM.
+    // Makes the start script `exec` the Erlang VM, so that signals reach the VM.
     RUNNING_UNDER_SYSTEMD: "1",
     ERL_EPMD_ADDRESS: "127.0.0.1",
     ERL_EPMD_PORT: `${epmd}`,

@@ -8,7 +8,7 @@ const START_MS_MAX = 10_000;
 /** True in `npm test -- --without-brokers`. Tests that need a broker must then be skipped. */
 export const withoutBrokers: boolean = process.env["FLOTILLA_WITHOUT_BROKERS"] === "1";
 
-/** A server that only one test uses, so that the test may stop or break it. */
+/** A server dedicated to one test, which may stop it or inject faults. */
 export interface Redis extends AsyncDisposable {
   readonly url: string;
   /** The server's process. Restarting it loses all data. */
@@ -19,7 +19,7 @@ export interface Redis extends AsyncDisposable {
 export async function startRedis(port?: number): Promise<Redis> {
   const usedPort = port ?? await freePort();
   const args = ["--bind", "127.0.0.1", "--port", `${usedPort}`, "--save", "", "--appendonly", "no"];
-  // Without this option, a replica would write a file.
+  // Without this option, a replica would write the master's snapshot to disk.
   args.push("--repl-diskless-load", "swapdb");
   const server = await ServerProcess.start({
     program: "redis-server",
@@ -48,8 +48,8 @@ export async function someRedis(): Promise<SomeBroker> {
 }
 
 /**
- * Returns the broker whose URL is in the environment variable `variable`, or undefined if this is not set.
- * Disposing the broker does not stop it.
+ * Returns the broker whose URL is in the environment variable `variable`, or undefined if the variable is
+ * unset. Disposing the broker does not stop it.
  */
 export function namedBroker(variable: string): SomeBroker | undefined {
   const url = process.env[variable] ?? "";

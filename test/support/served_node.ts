@@ -15,7 +15,7 @@ export interface ServedNode extends AsyncDisposable {
   readonly url: string;
 }
 
-/** Starts a node that listens on a free port. When it is disposed of, it shuts down with force. */
+/** Starts a node that listens on a free port. Disposing of the node forces a shutdown. */
 export async function serveNode(
   options: ClusterOptions,
   serveOptions: Partial<ServeOptions> = {},

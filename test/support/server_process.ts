@@ -4,13 +4,13 @@ import process from "node:process";
 
 /** How long a server may take to stop before it is killed, in milliseconds. */
 const STOP_MS_MAX = 20_000;
-/** How many characters of the output are kept. The oldest ones are dropped first. */
+/** The maximum number of output characters kept. The oldest are dropped first. */
 const OUTPUT_CHARS_MAX = 10_000;
 
 export interface ServerProgram {
   readonly program: string;
   readonly args: readonly string[];
-  /** The environment. Default: the one of this process. */
+  /** The environment. Default: inherited from this process. */
   readonly env?: Readonly<Record<string, string>>;
   /** The server is ready when its output contains this text. */
   readonly readyText: string;
@@ -31,7 +31,7 @@ export class ServerProcess implements AsyncDisposable {
     this.#run = run;
   }
 
-  /** Resolves when the server is ready. Rejects when it ends before that, or is not ready in time. */
+  /** Resolves when the server is ready. Rejects if it exits first or its startup times out. */
   static async start(program: ServerProgram): Promise<ServerProcess> {
     return new ServerProcess(program, await run(program));
   }

@@ -26,7 +26,7 @@ export class SimClusterNode {
       secret: "only the nodes know",
       // Raft is off, except in tests of Raft, because simulating its ticks takes time.
       raft: false,
-      // Encryption is off, because it takes even more time. The tests of the links cover it.
+      // Encryption is off, because it is slow. The link tests cover it.
       dev: true,
       seal: "never",
       logger: silentLogger,

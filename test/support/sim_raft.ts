@@ -201,7 +201,7 @@ export class SimRaftNode {
     await run?.transport.stop();
   }
 
-  /** Stops the node in an orderly way. With `leave` it first leaves the Raft cluster. */
+  /** Stops the node gracefully. With `leave` it first leaves the Raft cluster. */
   async stop(leave = false): Promise<void> {
     const run = this.#run;
     if (run === undefined) return;
@@ -253,7 +253,10 @@ export class SimRaft extends SimBase {
     return nodes;
   }
 
-  /** Advances the time until all running nodes except witnesses agree on an active leader, and returns it. */
+  /**
+   * Advances the time until all running nodes except witnesses agree on an active leader, and returns that
+   * leader.
+   */
   async led(nodes: readonly SimRaftNode[] = this.nodes, limitMs = 30_000): Promise<SimRaftNode> {
     await this.clock.runUntil(() => leaderOf(nodes) !== undefined, limitMs);
     return leaderOf(nodes) as SimRaftNode;

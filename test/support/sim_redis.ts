@@ -15,7 +15,7 @@ export class SimRedis {
   readonly #random: Random;
   #values = new Map<string, { readonly run: number; readonly content: string }>();
   #run = 1;
-  /** The probability with which each request and each reply is lost. */
+  /** The probability that any given request or reply is lost. */
   lossProbability = 0;
   /** The nodes that cannot reach Redis. */
   readonly cut: Set<string> = new Set();

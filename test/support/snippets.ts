@@ -1,4 +1,4 @@
-/** Reads the code examples in the documentation for users. Tests check and run these examples. */
+/** Reads the code examples in the user documentation. Tests check and run these examples. */
 import { filesUnder, textOf } from "./source.ts";
 
 /** A code block of a Markdown file. */
@@ -6,12 +6,12 @@ export interface Snippet {
   /** The path of the Markdown file in the repository. */
   readonly file: string;
   readonly language: string;
-  /** The number of the line in which the code begins. */
+  /** The line number at which the code begins. */
   readonly line: number;
   readonly code: string;
 }
 
-/** Returns all code blocks of the documentation for users. */
+/** Returns all code blocks in the user documentation. */
 export function userSnippets(): Snippet[] {
   return filesUnder(["README.md", "SECURITY.md", "docs"], [".md"]).flatMap((file) => {
     const text = textOf(file);
@@ -26,7 +26,7 @@ export function userSnippets(): Snippet[] {
   });
 }
 
-/** Returns the code block number `index` of README.md in this language. The first one has the number 0. */
+/** Returns the README.md code block at zero-based `index`, counting only blocks in the language `wanted`. */
 export function readmeSnippet(wanted: string, index: number): string {
   const found = userSnippets().filter(({ file, language }) => file === "README.md" && language === wanted);
   const snippet = found[index];

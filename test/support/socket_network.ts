@@ -12,7 +12,7 @@ export type AcceptSocket = (socket: Socket, protocol?: string) => SocketEvents;
 export class SocketNetwork {
   /** How many connections were opened. */
   opened = 0;
-  /** How many attempts to connect were made to each origin. */
+  /** The number of connection attempts per origin. */
   readonly dials: Map<string, number> = new Map<string, number>();
   readonly #clock: Clock;
   readonly #latencyMs: number;
@@ -25,7 +25,7 @@ export class SocketNetwork {
     this.#latencyMs = latencyMs;
   }
 
-  /** How many sockets are not closed completely. Each connection has two sockets. */
+  /** The number of sockets not yet fully closed. Each connection has two sockets. */
   get openEnds(): number {
     return this.#ends.size;
   }

@@ -150,7 +150,7 @@ export class Source {
   }
 }
 
-/** A value for `Source`, after which it neither yields more data nor ends. */
+/** A sentinel that makes a `Source` stall: it yields no more data and never ends. */
 export const SILENCE: unique symbol = Symbol("silence");
 
 /** Returns pseudorandom bytes, so that tests notice data that is shifted, repeated or out of order. */
@@ -179,7 +179,7 @@ export function* endless(world: StreamWorld, bytes = 5_000): Generator<unknown> 
   for (;;) yield new Promise((resolve) => void world.sim.clock.timer(20, () => resolve(data)));
 }
 
-/** Waits for a call to settle. Returns its outcome, or "rejects" and the code of its error. */
+/** Waits for a call to settle. Returns its outcome, or "rejects" followed by the error code. */
 export async function cameTo(
   call: Promise<StreamResult>,
 ): Promise<{ readonly what: string; readonly cause: unknown; readonly reason: string }> {
@@ -197,10 +197,7 @@ export function received(data: readonly (string | Bytes)[]): Bytes {
   return concatBytes(...data.map((each) => typeof each === "string" ? utf8(each) : each));
 }
 
-/**
- * Expects equal bytes. If they differ, the error does not contain all of them, because there may be
- * megabytes.
- */
+/** Asserts that two byte arrays are equal, without printing them on failure: they may be megabytes long. */
 export function expectBytes(actual: Bytes, wanted: Bytes): void {
   expect(actual.byteLength).toBe(wanted.byteLength);
   expect(Buffer.compare(actual, wanted)).toBe(0);

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** The shortest and the longest pause between two checks of a condition. */
+/** The minimum and maximum polling interval. */
 const PAUSE_MS_MIN = 2;
 const PAUSE_MS_MAX = 50;
 
 /**
- * Waits, in real time, until `condition` holds. Rejects after `limitMs`, with an error that names `what`. The
- * pauses between two checks get longer, because many conditions ask another process.
+ * Waits, in real time, until `condition` holds. Rejects after `limitMs`, with an error that names `what`.
+ * Polling backs off, because many conditions query another process.
  */
 export async function until(
   what: string,

@@ -7,7 +7,7 @@ import { programOf } from "./runtimes.ts";
 
 export interface RunningWorker extends AsyncDisposable {
   readonly url: string;
-  /** What workerd has printed. */
+  /** The output of workerd so far. */
   readonly output: string;
 }
 
@@ -15,8 +15,8 @@ export interface RunningWorker extends AsyncDisposable {
 const OPTIONAL_PACKAGES = ["redis", "@upstash/redis", "@cloudamqp/*"];
 
 /**
- * workerd behaves as it did on this date. With this date, workers can import some of Node's modules. With an
- * earlier date, they would need the flag `nodejs_compat` for that.
+ * Pins workerd's behaviour. This date is recent enough for workers to import some Node modules without the
+ * `nodejs_compat` flag.
  */
 const COMPATIBILITY_DATE = "2026-11-01";
 

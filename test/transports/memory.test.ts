@@ -38,7 +38,7 @@ conformance("memory with loss, duplication and reordering", {
   faults: { lossProbability: 0.2, duplicationProbability: 0.1, reorderProbability: 0.3, latencyMs: 5 },
 }, false);
 
-test("the transport sets no timer with a negative delay, about which Node would warn", async () => {
+test("the transport never sets a timer with a negative delay, which would trigger a Node warning", async () => {
   const delays: number[] = [];
   let now = 0;
   const clock: Clock = {
@@ -166,7 +166,7 @@ describe("MemoryHub", () => {
     expect([a.queuedBytes("b"), atB.take().length]).toEqual([0, 1]);
   });
 
-  test("block() and partition() lose packets without informing the nodes, until heal() is called", async () => {
+  test("block() and partition() silently drop packets until heal() is called", async () => {
     const { clock, hub, a, b, atA, atB } = await pair({ faults: {} });
     hub.block("a", "b");
     a.send("b", utf8("blocked"));
@@ -228,7 +228,7 @@ describe("MemoryHub", () => {
     expect(atB.take().filter((line) => line !== "seen a")).toEqual(["a: one", "a: two", "a: three"]);
   });
 
-  test("cut() loses the packets in flight, and both nodes learn when the path breaks and when it heals", async () => {
+  test("cut() drops the packets in flight, and both nodes learn when the path breaks and when it heals", async () => {
     const { clock, hub, a, b, atA, atB } = await pair({
       features: ["lossless"],
       faults: { latencyMs: 10 },
@@ -246,7 +246,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atB.take()]).toEqual([["gone b"], ["gone a"]]);
   });
 
-  test("a tap sees every packet and can drop it, and inject() delivers a made-up packet", async () => {
+  test("a tap sees every packet and can drop it, and inject() delivers a forged packet", async () => {
     const { clock, hub, a, b, atA, atB } = await pair();
     const seen: string[] = [];
     const untap = hub.tap(({ from, to, packet, broadcast }) => {

@@ -1,4 +1,4 @@
-/** Real nodes with one address for other nodes and another for clients. Strangers try to connect, too. */
+/** Real nodes with one address for other nodes and another for clients. Outsiders try to connect, too. */
 import { connect } from "node:tls";
 import { expect, test } from "bun:test";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
@@ -70,7 +70,7 @@ test("with a clusterPort, nodes can connect only to that port, and clients only 
   expect(a.cluster.publicUrl).toBe(`ws://127.0.0.1:${port}`);
 });
 
-test("nodes refuse strangers who do not know the secret, and still accept other nodes", async () => {
+test("nodes refuse outsiders who do not know the secret, and still accept other nodes", async () => {
   await using a = await startNode("a", []);
   const heard: unknown[] = [];
   const address = `ws://127.0.0.1:${a.listener.port}`;

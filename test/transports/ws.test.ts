@@ -72,7 +72,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(whole, 10_000);
   });
 
-  test("a WsTransport dials an absent node until it answers, with pauses of 100 ms to 5 s, and warns once after two seconds", async () => {
+  test("a WsTransport redials an unreachable node with a backoff of 100 ms to 5 s, and warns once after two seconds", async () => {
     const cluster = new WsCluster();
     const warnings: string[] = [];
     const { clock, network } = cluster;
@@ -96,7 +96,7 @@ describe("WsTransport", () => {
     await clock.runUntil(() => node.paths.has("b"), 8_000);
   });
 
-  test("a WsTransport aborts an attempt to dial that gets no answer within 5 s", async () => {
+  test("a WsTransport aborts a connection attempt that gets no answer within 5 s", async () => {
     const cluster = new WsCluster();
     cluster.network.silence(origin("b"));
     await cluster.node("a", [{ url: origin("b") }]);
@@ -150,8 +150,8 @@ describe("WsTransport", () => {
     const [toA] = b.paths.get("a") ?? [];
     b.confirming = false;
     a.transport.confirm("b", toB as Path);
-    // It takes node b a while to verify node a. Meanwhile, a connects to more nodes and sends b a hello for
-    // each.
+    // Node b is slow to verify node a. Meanwhile, node a connects to more nodes and sends b a new hello each
+    // time.
     for (const nodeId of ["c", "d", "e", "f", "g", "h"]) {
       const node = await cluster.node(nodeId, [{ url: origin("a") }]);
       await cluster.clock.runUntil(() => a.joined(nodeId) && node.joined("a"), 5_000);

@@ -1,4 +1,4 @@
-/** Which addresses WsTransport dials, and which nodes it finds there, in virtual time. */
+/** Tests which addresses WsTransport dials, and which nodes it finds there, in virtual time. */
 import { describe, expect, test } from "bun:test";
 import type { WsTransport } from "../../transports/ws.ts";
 import { origin, WsCluster } from "./ws_cluster.ts";
@@ -113,7 +113,7 @@ describe("WsTransport", () => {
     expect(a.transport.listed()).toEqual([{ entry: origin("b"), nodeId: "b" }]);
   });
 
-  test("a WsTransport warns once about a node that announces a loopback address or the address of this node", async () => {
+  test("a WsTransport warns once about a node that announces a loopback address or the transport's own address", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     const b = await cluster.node("b", [{ url: origin("a") }], { advertise: "ws://127.0.0.1:8080" });

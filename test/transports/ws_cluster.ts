@@ -18,7 +18,7 @@ export class WsCluster {
   readonly network: SocketNetwork = new SocketNetwork(this.clock);
   readonly #random = seededRandom(9);
 
-  /** The warnings that nodes logged, each with the address to which it refers. */
+  /** The warnings that nodes logged, each with the address concerned. */
   readonly warnings: string[] = [];
 
   transport(nodeId: string, options: Partial<WsTransportOptions> = {}): WsTransport {

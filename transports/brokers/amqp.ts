@@ -16,7 +16,9 @@ import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
 /** Clusters can share this exchange, because their channels have different names. */
 const EXCHANGE = "flotilla";
-/** How long the broker keeps a message. By then, the links have retransmitted it or given up. */
+/**
+ * The message TTL at the broker. By the time a message expires, the links have retransmitted it or given up.
+ */
 const MESSAGE_MS_MAX = 10_000;
 /**
  * The size limit of a node's queue, in bytes. When the queue is full, the broker drops the oldest messages.
@@ -54,7 +56,7 @@ export async function openAmqp(
 ): Promise<BrokerConnection> {
   let over: string | undefined;
   const lost = (reason: string): void => events.lost(over ??= reason);
-  // `signal` aborts only the attempt to connect. An open connection ends through `close()`, which can inform
+  // `signal` aborts only the connection attempt. An open connection ends through `close()`, which can inform
   // the broker.
   const opening = new AbortController();
   const giveUp = (): void => opening.abort(signal.reason);

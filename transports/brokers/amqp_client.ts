@@ -13,14 +13,14 @@ const PROTOCOL_HEADER: Bytes = Uint8Array.of(0x41, 0x4d, 0x51, 0x50, 0, 0, 9, 1)
 /** A frame is `type u8 | channel u16 | length u32 | payload | end u8` (section 2.3.5). */
 const FRAME_HEADER_BYTES = 7;
 const FRAME_OVERHEAD_BYTES = 8;
-/** The longest frame, in bytes: the default limit of RabbitMQ. */
+/** The maximum frame size, in bytes. Matches RabbitMQ's default. */
 const FRAME_BYTES_MAX = 131_072;
 /**
- * The length of a new buffer. Enough for the two frames that precede a message's body and name its
- * exchange and channel.
+ * The initial buffer size. Enough for the two frames that precede a message's body and name its exchange and
+ * channel.
  */
 const MESSAGE_HEAD_BYTES = 256;
-/** How many buffers are kept for later messages. Each can be about as long as the longest frame. */
+/** The maximum number of pooled buffers. Each can be about as large as the maximum frame size. */
 const SPARE_BUFFERS_MAX = 16;
 /** The interval of the broker's heartbeats, in seconds. The AMQP client library answers them. */
 const HEARTBEAT_S = 10;
@@ -43,8 +43,8 @@ export interface AmqpClient {
 }
 
 /**
- * Connects once and logs in. Rejects when that fails or `signal` aborts. Calls `lost` at least once when the
- * connection has ended.
+ * Connects and logs in, without retrying. Rejects if either step fails or `signal` aborts. Calls `lost` at
+ * least once when the connection has ended.
  */
 export async function openAmqpClient(
   openPipe: OpenPipe,
@@ -61,15 +61,15 @@ export async function openAmqpClient(
 
     constructor(frameBytesMax: number) {
       super(virtualHost, user, password, "flotilla", undefined, frameBytesMax, HEARTBEAT_S);
-      // The package sets `frameMax` to the broker's limit for frames. If the broker has no limit, it sends
-      // 0, which the package would use as a length.
+      // The package sets `frameMax` to the broker's frame size limit. A broker without a limit sends 0, which
+      // the package would treat as a literal size.
       let frameMax = frameBytesMax;
       Object.defineProperty(this, "frameMax", {
         get: () => frameMax,
         set: (bytes: number) => frameMax = bytes === 0 ? frameBytesMax : bytes,
       });
       // Replace the package's buffer pool, which allocates every buffer at the maximum frame size and frees
-      // none. New buffers can be short, because the package allocates a longer one when a message does not
+      // none. New buffers can be small, because the package allocates a larger one when a message does not
       // fit.
       const spare: AmqpView[] = [];
       const bufferPool = {

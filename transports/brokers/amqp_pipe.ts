@@ -16,5 +16,5 @@ export interface PipeEvents {
   closed(reason: string): void;
 }
 
-/** Connects once. Rejects when that fails or `signal` aborts. */
+/** Makes a single connection attempt. Rejects if it fails or `signal` aborts. */
 export type OpenPipe = (events: PipeEvents, signal: AbortSignal) => Promise<Pipe>;

@@ -30,7 +30,7 @@ export function openTcpPipe(
     };
     const pipe: Pipe = {
       send(bytes) {
-        // Combines everything that is sent in one turn into one write.
+        // Coalesces all sends in one event loop turn into a single write.
         if (!corked) {
           corked = true;
           socket.cork();

@@ -1,4 +1,4 @@
-/** What each kind of broker (Redis, RabbitMQ) implements. `BrokerTransport` builds a transport on it. */
+/** The interface that each kind of broker (Redis, RabbitMQ) implements for `BrokerTransport`. */
 import type { Bytes } from "../../src/lib/bytes.ts";
 
 /** Events of one connection to a broker. */
@@ -33,8 +33,8 @@ export interface Broker {
   /** The broker's URL without user, password and token, for logs. */
   readonly address: string;
   /**
-   * The longest packet that nodes may send, in bytes. The message that contains it is up to
-   * `MESSAGE_OVERHEAD_BYTES_MAX` bytes longer.
+   * The maximum packet size, in bytes. The enclosing broker message adds up to `MESSAGE_OVERHEAD_BYTES_MAX`
+   * bytes.
    */
   readonly packetBytesMax: number;
   /**
@@ -43,21 +43,21 @@ export interface Broker {
    */
   readonly silenceMs: number;
   /**
-   * How many milliseconds a node waits for an echo to come back, or for the broker to accept a message,
-   * before it closes the connection.
+   * The timeout, in milliseconds, for an echo to return or for the broker to accept a message. On timeout the
+   * node closes the connection.
    */
   readonly answerMs: number;
   /** Loads the client library. Rejects when its npm package is not installed. */
   load(): Promise<unknown>;
   /**
-   * Connects once, without retrying, and subscribes to `channels`. Resolves when all subscriptions are
-   * active. When that fails or `signal` aborts, releases everything and rejects. Channel names consist of
-   * letters, digits and colons.
+   * Makes a single connection attempt and subscribes to `channels`. Resolves when all subscriptions are
+   * active. If the attempt fails or `signal` aborts, releases everything and rejects. Channel names consist
+   * of letters, digits and colons.
    */
   open(channels: readonly string[], events: BrokerEvents, signal: AbortSignal): Promise<BrokerConnection>;
 }
 
-/** How much longer than its packet a message can be, in bytes. */
+/** The maximum number of bytes that a broker message adds to its packet. */
 export const MESSAGE_OVERHEAD_BYTES_MAX = 256;
 
 /** Limits for a broker that is close to the nodes and does not charge for messages. */

@@ -64,7 +64,7 @@ export class EchoCheck {
     for (const [channel, state] of this.#channels) this.#test(channel, state, sendEcho);
     this.#ticker = every(this.#clock, periodMs, () => {
       const now = this.#clock.now();
-      // After a pause of this process, missing messages are not the broker's fault, so test all channels
+      // If this process was suspended, missing messages are not the broker's fault, so test all channels
       // again.
       const wasPaused = now - checkedAt > periodMs * 3;
       checkedAt = now;
@@ -97,8 +97,8 @@ export class EchoCheck {
   }
 
   #test(channel: string, state: ChannelState, sendEcho: SendEcho): void {
-    // The time until the broker accepts the echo does not count: on a slow network, earlier messages delay
-    // it.
+    // The echo timeout starts only once the broker accepts the echo, because on a slow network the echo
+    // queues behind earlier messages.
     state.echoSentAt = Infinity;
     state.silenceMs = jittered(this.#random, this.#limits.silenceMs);
     sendEcho(channel, () => {

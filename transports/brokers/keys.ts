@@ -30,7 +30,7 @@ export interface Introduction {
   readonly instance: Bytes;
   /** Whether the receivers should introduce themselves in return. */
   readonly asks: boolean;
-  /** A packet of the links that is sent together with the introduction, if any. */
+  /** An optional link-layer packet, piggybacked on the introduction. */
   readonly packet?: Bytes | undefined;
 }
 
@@ -44,8 +44,8 @@ export class BrokerKeys {
   }
 
   /**
-   * The keys do not depend on the version of the links' protocol. Nodes with different versions can therefore
-   * find each other and log the difference.
+   * The keys do not depend on the link protocol version. Nodes with different versions can therefore find
+   * each other and log the mismatch.
    */
   static async derive(clusterName: string, secret: string): Promise<BrokerKeys> {
     const bits = await derivedBits(clusterName, secret, "notes on a broker");
@@ -65,7 +65,7 @@ export class BrokerKeys {
     return channelOf(await this.#name("discovery"));
   }
 
-  /** Returns the message with this introduction, encrypted with AES-GCM. */
+  /** Encrypts an introduction with AES-GCM and returns the message to publish. */
   async encryptIntroduction(sender: Bytes, introduction: Introduction, random: Random): Promise<Bytes> {
     const { nodeId, instance, asks, packet } = introduction;
     const header = headerOf(KIND.introduction, sender);

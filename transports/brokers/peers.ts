@@ -1,13 +1,10 @@
 /** The nodes that have introduced themselves over a broker, and their channels. */
 
-/**
- * At most this many nodes are remembered. The node that has not introduced itself for the longest time is
- * forgotten first.
- */
+/** The maximum number of known nodes. The least recently introduced node is evicted first. */
 const PEERS_MAX = 4_096;
 
 export class BrokerPeers {
-  /** The nodeIds by channel. The node that has not introduced itself for the longest time comes first. */
+  /** The nodeIds by channel, least recently introduced first. */
   readonly #nodeIds = new Map<string, string>();
   readonly #channels = new Map<string, string>();
 

@@ -12,17 +12,17 @@ import { EchoCheck } from "./echo_check.ts";
 
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 2_000;
-/** How long an attempt to connect may take. */
+/** The timeout for a connection attempt. */
 const OPEN_MS_MAX = 10_000;
-/** If a connection lasted longer than this before it was lost, the backoff starts again at its minimum. */
+/** Losing a connection that lasted longer than this resets the backoff. */
 const STABLE_MS = 5_000;
 /**
- * How many bytes may wait for the broker to accept them. Each message counts as `MESSAGE_COST_BYTES` more
- * than its length.
+ * The maximum number of bytes queued for the broker. Each message counts as its length plus
+ * `MESSAGE_COST_BYTES`.
  */
 const QUEUE_BYTES_MAX = 32 * 1_048_576;
 const MESSAGE_COST_BYTES = 256;
-/** At most this many different reasons for failure are logged during one outage of the broker. */
+/** The maximum number of distinct failure reasons logged per broker outage. */
 const LOGGED_REASONS_MAX = 8;
 /** How long `stop()` waits for the broker to accept the last messages. */
 const FLUSH_MS_MAX = 1_000;
@@ -33,7 +33,7 @@ const CLOSE_MS_MAX = 5_000;
 export type SendFailure =
   /** The node has no connection to the broker. */
   | "disconnected"
-  /** Too many bytes wait for the broker to accept them. */
+  /** The send queue to the broker is full. */
   | "queue-full"
   /** The broker rejected the message, or the connection was lost before the broker accepted it. */
   | "refused";
@@ -45,7 +45,7 @@ export interface PersistentConnectionOptions {
   readonly context: TransportContext;
   /** The message that the node publishes to itself to test its subscriptions. */
   readonly echo: Bytes;
-  /** Called after each successful attempt to connect, when all subscriptions are active. */
+  /** Called after each successful connection attempt, once all subscriptions are active. */
   opened(): void;
   /** Called for each message on the channels, echoes included. `message` is only valid during the call. */
   message(channel: string, message: Uint8Array): void;
@@ -53,7 +53,7 @@ export interface PersistentConnectionOptions {
   dropped(why: SendFailure): void;
 }
 
-/** One attempt to connect, and the connection if it succeeded. */
+/** One connection attempt and, if it succeeded, the resulting connection. */
 interface Attempt {
   connection: BrokerConnection | undefined;
   over: boolean;
@@ -62,7 +62,7 @@ interface Attempt {
   openedAt: number;
   /**
    * How many messages the broker has not accepted yet. `pendingBytes` is their total size, plus
-   * `MESSAGE_COST_BYTES` per message. `channelBytes` is their size per channel, without that addition.
+   * `MESSAGE_COST_BYTES` per message. `channelBytes` is their size per channel, without this overhead.
    */
   pending: number;
   pendingBytes: number;
@@ -77,12 +77,12 @@ interface Attempt {
 export class PersistentConnection {
   readonly #options: PersistentConnectionOptions;
   readonly #backoff: Backoff;
-  /** Connections and attempts to connect that have not released all resources yet. */
+  /** Connections and connection attempts that have not released all resources yet. */
   readonly #closing = new Set<Promise<void>>();
   #current: Attempt | undefined;
-  /** This timer ends the current attempt to connect, or starts the next one. */
+  /** Times out the current connection attempt, or starts the next one. */
   #timer: Timer | undefined;
-  /** The reasons for failure that were logged since the broker last worked. */
+  /** The failure reasons already logged during the current outage. */
   readonly #loggedReasons = new Set<string>();
   #lastRefusal: string | undefined;
   #onFlushed: () => void = () => {};
@@ -131,7 +131,7 @@ export class PersistentConnection {
     return this.#current?.connection !== undefined && this.#current.echoes.passed;
   }
 
-  /** Returns how many bytes for `channel` the broker has not accepted yet. */
+  /** Returns the bytes queued for `channel` and not yet accepted by the broker. */
   queuedBytes(channel: string): number {
     return this.#current?.channelBytes.get(channel) ?? 0;
   }

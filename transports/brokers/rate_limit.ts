@@ -1,7 +1,4 @@
-/**
- * Limits how many events are allowed in one second for each key, and how many different keys may have events
- * in that second.
- */
+/** Limits the events per second for each key, and the number of distinct keys per second. */
 export class RateLimitByKey {
   readonly #keysMax: number;
   readonly #timesMax: number;

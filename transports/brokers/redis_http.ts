@@ -23,7 +23,7 @@ export interface HttpEndpoint {
 
 type Client = InstanceType<UpstashModule["Redis"]>;
 
-/** A message that waits to be published. */
+/** A message queued for publishing. */
 interface Waiting {
   readonly channel: string;
   readonly text: string;
@@ -178,7 +178,7 @@ function fail(batch: readonly Waiting[], reason: string): void {
   for (const { reject } of batch) reject(new FlotillaError("node-lost", short(reason)));
 }
 
-/** Removes the failed command from an error message of the package, because it contains the whole payload. */
+/** Strips the failed command, which contains the whole payload, from an @upstash/redis error message. */
 function short(reason: string): string {
   return reason.replace(/, command was: .*/s, "").slice(0, REASON_LENGTH_MAX);
 }

@@ -6,14 +6,15 @@ import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
 import { loadRedis } from "../../src/lib/redis.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
-/** How long DNS, TCP and TLS may take together. */
+/** The combined timeout for the DNS lookup and the TCP and TLS handshakes. */
 const CONNECT_MS_MAX = 5_000;
 /** How often the node checks whether Redis has become a replica. */
 const ROLE_CHECK_MS = 2_000;
 
 /**
- * Connects once to `url` (`redis://` or `rediss://`); see `Broker.open`. The client library is configured not
- * to reconnect and not to queue commands, because `PersistentConnection` handles lost connections.
+ * Makes a single attempt to connect to `url` (`redis://` or `rediss://`); see `Broker.open`. The client
+ * library is configured not to reconnect and not to queue commands, because `PersistentConnection` handles
+ * lost connections.
  */
 export async function openRedisTcp(
   url: string,
@@ -88,8 +89,8 @@ export async function openRedisTcp(
 }
 
 /**
- * Returns why a connection was lost. The client library fails with a TypeError when Redis refuses the
- * connection, so that error gets a clearer text.
+ * Describes why a connection was lost. The client library fails with a TypeError when Redis refuses the
+ * connection, so that error gets a clearer message.
  */
 function whyLost(error: unknown): string {
   return error instanceof TypeError

@@ -1,6 +1,6 @@
 /** Reads server-sent events that consist of one line of data, as Redis over HTTP sends them. */
 
-/** The longest accepted line, in UTF-16 units. Messages between nodes are shorter. */
+/** The maximum line length, in UTF-16 code units. Messages between nodes are shorter. */
 const LINE_LENGTH_MAX = 1_048_576;
 
 /**

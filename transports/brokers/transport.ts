@@ -33,8 +33,8 @@ import { PersistentConnection, type SendFailure } from "./persistent_connection.
 import { RateLimitByKey } from "./rate_limit.ts";
 
 /**
- * How many introductions a node decrypts in a second. Without a limit, outsiders could cause much work by
- * replaying recorded introductions.
+ * The maximum number of introductions that a node decrypts per second. Without a limit, outsiders could
+ * exhaust the CPU by replaying recorded introductions.
  */
 const DECRYPTIONS_PER_SECOND_MAX = 1_024;
 /**
@@ -64,7 +64,7 @@ export type BrokerDrop =
   | "forged"
   /** An introduction that was not decrypted, because of `DECRYPTIONS_PER_SECOND_MAX`. */
   | "flood"
-  /** An introduction or packet of another process that uses this node's id. */
+  /** An introduction or packet from another process that uses this node's id. */
   | "own-id";
 
 export interface BrokerOptions {
@@ -142,7 +142,7 @@ export class BrokerTransport implements ClusterTransport {
   #ownIdLogged = false;
   /** When this node first introduced itself, in `Clock.now()` milliseconds. */
   #introducedAt: number | undefined;
-  /** When all nodes that were running at `#introducedAt` should have answered. */
+  /** The end of discovery: the time by which every node running at `#introducedAt` should have answered. */
   #discoveredAt = Infinity;
 
   /** @throws FlotillaError `invalid-option` without a secret, unless `dev` is set. */
@@ -222,15 +222,15 @@ export class BrokerTransport implements ClusterTransport {
     return this.#context.clock.now() < this.#discoveredAt;
   }
 
-  /** Returns how many bytes for `nodeId` the broker has not accepted yet, including message headers. */
+  /** Returns the bytes queued for `nodeId` and not yet accepted by the broker, including message headers. */
   queuedBytes(nodeId: string): number {
     const channel = this.#peers.channelOf(nodeId);
     return channel === undefined ? 0 : this.#carrying?.queuedBytes(channel) ?? 0;
   }
 
   /**
-   * Returns how many messages were dropped for each reason, and in `brokers-away` how many brokers do not
-   * work at the moment.
+   * Returns the number of dropped messages per reason. `brokers-away` is the number of brokers that are
+   * currently unavailable.
    */
   counters(): Readonly<Record<BrokerDrop | "brokers-away", number>> {
     const away = [...this.#connections].filter(({ works }) => !works).length;
@@ -244,7 +244,7 @@ export class BrokerTransport implements ClusterTransport {
     await this.stop();
   }
 
-  /** The identity with which this node sends everything. */
+  /** The identity used for outgoing messages. */
   get #identity(): Identity | undefined {
     return this.#identities[0];
   }

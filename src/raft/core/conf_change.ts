@@ -14,7 +14,7 @@ export interface Changed {
   readonly fresh: ReadonlySet<RaftId>;
 }
 
-/** The next configuration, or a text that says why the change is refused. */
+/** The next configuration, or the reason why the change was rejected. */
 export type ChangeResult = Changed | { readonly refused: string };
 
 /** Applies a simple change, or one that enters or leaves a joint configuration. */

@@ -51,7 +51,7 @@ export function confStateOf(configuration: Configuration): ConfState {
   };
 }
 
-/** The configuration that `state` describes, or a text that says why it is invalid. */
+/** Converts `state` to a configuration. Returns an error message instead if `state` is invalid. */
 export function configurationOf(state: ConfState): Configuration | string {
   const incoming = new Set(state.voters), outgoing = new Set(state.votersOutgoing);
   const learners = new Set(state.learners), learnersNext = new Set(state.learnersNext);

@@ -112,14 +112,13 @@ function handleAppendResponse(raft: Raft, progress: Progress, message: AppendRes
     return;
   }
   if (message.index > raft.log.lastIndex) return;
-  // The answer of a follower in state `probe` ends the probing, even if it confirms no new index.
+  // An acknowledgement ends the `probe` state even if it only confirms the current `match`.
   const relevant = progress.maybeUpdate(message.index) ||
     (progress.match === message.index && progress.state === "probe");
   if (!relevant) return;
   if (progress.state === "replicate") progress.inflights.freeTo(message.index);
   else if (progress.state === "probe") progress.becomeReplicate();
-  // A follower that waited for a snapshot can get entries again if this log still has the next entry that the
-  // follower needs.
+  // Resumes replication to a follower in state `snapshot` if the next entry it needs has not been compacted.
   else if (progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
   if (maybeCommit(raft)) {
     releaseReads(raft);

@@ -81,7 +81,7 @@ export class RaftLog {
     return this.slice(from, this.lastIndex + 1, bytesMax);
   }
 
-  /** The entries from `from` up to but excluding `to`, otherwise like `entries()`. */
+  /** Like `entries()`, but stops before index `to`. */
   slice(from: number, to: number, bytesMax: number): Entry[] | undefined {
     if (from >= to) return [];
     if (from < this.firstIndex) return undefined;
@@ -142,7 +142,7 @@ export class RaftLog {
 
   /**
    * Commits up to `index` if the entry at `index` has `term`, the leader's current term (paper, 5.4.2).
-   * Returns whether the commit index rose.
+   * Returns whether the commit index advanced.
    */
   maybeCommit(index: number, term: number): boolean {
     if (index <= this.committed || !this.matches(index, term)) return false;

@@ -1,4 +1,4 @@
-/** Puts configurations into force, from applied entries and from snapshots (thesis, chapter 4). */
+/** Activates the configurations found in applied entries and snapshots (thesis, chapter 4). */
 import { changeConfiguration, type Changed } from "./conf_change.ts";
 import { configurationOf, confStateOf } from "./configuration.ts";
 import type { Raft } from "./raft.ts";
@@ -85,8 +85,7 @@ function switchTo(raft: Raft, changed: Changed): void {
   }
   if (maybeCommit(raft)) broadcastAppend(raft);
   else for (const id of raft.tracker.members) if (id !== raft.id) maybeSendAppend(raft, id, false);
-  // Some reads may have waited only for answers of members that are now removed. These reads are answered
-  // now.
+  // Releases any reads that were waiting only for acknowledgements from removed members.
   releaseReads(raft);
   if (raft.transferee !== NO_ID && !raft.tracker.isVoter(raft.transferee)) raft.transferee = NO_ID;
 }

@@ -1,6 +1,6 @@
 /**
- * Checks whether a correct member could have sent a message. Other messages are dropped before they change
- * anything.
+ * Validates incoming messages. A message that no correct member could have sent is dropped before it changes
+ * any state.
  */
 import { configurationOf } from "./configuration.ts";
 import type { ConfChange, Entry, Message, Proposal, RaftId, Snapshot } from "./types.ts";

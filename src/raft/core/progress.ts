@@ -1,4 +1,4 @@
-/** What a leader knows about one member's log, and what it may send to that member now. */
+/** Tracks one member's replication progress and flow control on the leader. */
 import { Inflights } from "./inflights.ts";
 
 /**

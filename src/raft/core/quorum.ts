@@ -32,8 +32,8 @@ export function jointIndex(voters: JointVoters, acked: AckedIndex): number {
 }
 
 /**
- * The result of an election. Without voters, the election is won: a configuration that is not joint has one
- * empty set, which must not decide anything.
+ * Tallies an election. An empty voter set counts as won, so that the empty outgoing set of a non-joint
+ * configuration does not affect the result.
  */
 export function majorityVote(voters: Voters, votes: ReadonlyMap<RaftId, boolean>): VoteResult {
   if (voters.size === 0) return "won";

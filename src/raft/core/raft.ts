@@ -227,7 +227,8 @@ export class Raft {
 }
 
 /**
- * Whether the message is a vote or an acknowledgement. Both promise that something is stored (thesis, 3.8).
+ * Whether the message is a vote or an acknowledgement. Both imply that the sender has persisted the vote or
+ * the entries (thesis, 3.8).
  */
 function promisesStorage({ type }: Message): boolean {
   return type === "append-response" || type === "vote-response" || type === "pre-vote-response";

@@ -171,7 +171,7 @@ export class RawNode {
   }
 
   /**
-   * Returns the work that is due. `advance()` must be called when it is done; a second `ready()` before that
+   * Returns the pending work. Call `advance()` after completing it; until then, calling `ready()` again
    * throws `invalid-option`.
    */
   ready(): Ready {

@@ -7,8 +7,8 @@ import { jointIndex, type JointVoters } from "./quorum.ts";
 import type { RaftId } from "./types.ts";
 
 /**
- * How many recent heartbeat rounds keep their start time, from which the lease is measured. If a quorum has
- * answered none of them, the lease has expired.
+ * Maximum number of recent heartbeat rounds whose start times are kept for computing the lease. If none of
+ * these rounds has reached a quorum, the lease has expired.
  */
 const ROUNDS_REMEMBERED_MAX = 1_024;
 

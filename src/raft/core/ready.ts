@@ -1,4 +1,4 @@
-/** What the core returns to the code that runs it: the work that is due, and the member's status. */
+/** The core's output types: its pending work and the member's status. */
 import type { Configuration } from "./configuration.ts";
 import type { Entry, HardState, Message, RaftId, ReadState, Snapshot, SoftState } from "./types.ts";
 

@@ -32,7 +32,7 @@ export function appendProposals(raft: Raft, proposals: readonly Proposal[]): boo
   return true;
 }
 
-/** Commits what a quorum has stored. Returns whether the commit index rose. */
+/** Commits the entries that a quorum has stored. Returns whether the commit index advanced. */
 export function maybeCommit(raft: Raft): boolean {
   return raft.log.maybeCommit(raft.tracker.committedIndex(), raft.term);
 }

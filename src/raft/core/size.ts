@@ -28,7 +28,7 @@ export function entryBytesOf(entries: readonly Entry[]): number {
   return sum;
 }
 
-/** As many of the first `entries` as fit in `bytesMax`, but at least one if there is any. */
+/** Returns the longest prefix of `entries` that fits in `bytesMax`. The first entry is always included. */
 export function limited(entries: Entry[], bytesMax: number): Entry[] {
   let sum = 0, count = 0;
   for (const entry of entries) {

@@ -1,6 +1,6 @@
 /**
- * What the core reads from stable storage. The core never writes to it: the code that runs the core persists
- * what each `Ready` contains.
+ * The core's read-only interface to stable storage. The code that runs the core does the writing, by
+ * persisting each `Ready`.
  */
 import type { ConfState, Entry, HardState, Snapshot } from "./types.ts";
 

@@ -19,8 +19,8 @@ export const NO_ID: RaftId = 0;
 export type Role = "follower" | "pre-candidate" | "candidate" | "leader";
 
 /**
- * What a step of a configuration change does to a member. `update` changes nothing in the core. It only
- * brings the `context` of the change to the application.
+ * The operation that one step of a configuration change performs on a member. `update` is a no-op in the
+ * core: it only passes the change's `context` to the application.
  */
 export type ConfOperation = "add-voter" | "add-learner" | "remove" | "update";
 
@@ -60,8 +60,8 @@ export type Proposal =
   | { readonly type: "conf-change"; readonly change: ConfChange };
 
 /**
- * What a member must persist besides the log (paper, figure 2). The stored `commit` may be lower than the
- * real commit index.
+ * The state that a member must persist besides the log (paper, figure 2). The stored `commit` may be lower
+ * than the real commit index.
  */
 export interface HardState {
   readonly term: number;
@@ -173,8 +173,8 @@ export interface VoteResponse extends Envelope {
   readonly type: "vote-response" | "pre-vote-response";
   readonly reject: boolean;
   /**
-   * If the sender refuses and cannot become leader: the last index that it knows to be committed, and the
-   * term of that entry. Otherwise 0 and 0.
+   * If the sender rejects the vote request and cannot become leader: the last index that it knows to be
+   * committed, and the term of that entry. Otherwise 0 and 0.
    */
   readonly commit: number;
   readonly commitTerm: number;

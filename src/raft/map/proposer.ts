@@ -31,8 +31,8 @@ interface Pending {
   payload: Bytes;
   session: number;
   /**
-   * When the command was first proposed, in ms of the clock. Undefined if Raft has not accepted the command
-   * yet. In that case, no log can contain it.
+   * The time of the first proposal, in ms. Undefined until Raft accepts the command; before that, the command
+   * cannot be in any log.
    */
   firstProposedAt: number | undefined;
   /** When the command was last proposed; -Infinity if it must be proposed as soon as possible. */
@@ -121,8 +121,8 @@ export class Proposer {
 
   /**
    * Proposes overdue commands again. A command is overdue after `afterMs` or twice `#latencyMs`, whichever is
-   * longer, so that retries do not add load to a cluster that is already slow. A leader does not repeat its
-   * own commands, because they are in its log.
+   * longer, so that retries do not add load to a cluster that is already slow. A leader does not retry its
+   * own commands, because they are already in its log.
    */
   retry(afterMs: number): void {
     if (this.#pending.size === 0) return;
@@ -133,7 +133,7 @@ export class Proposer {
     this.#propose([...this.#pending.values()].filter(({ proposedAt }) => proposedAt <= before));
   }
 
-  /** Takes the result of an entry that this node has applied. */
+  /** Handles the result of an entry that this node has applied. */
   applied({ envelope, result }: Applied): void {
     if (envelope === undefined || result === undefined) return;
     const { command, session } = envelope;
@@ -178,7 +178,7 @@ export class Proposer {
 
   /**
    * Proposes `due` in batches. Commands that Raft does not accept now, or that exceed the limit of bytes in
-   * flight, stay due.
+   * flight, remain queued.
    */
   #propose(due: Pending[]): void {
     this.#due = due;
@@ -194,7 +194,7 @@ export class Proposer {
     }
   }
 
-  /** The first due commands: as many as one message and the limit of bytes in flight allow. */
+  /** Returns the next commands to propose, up to the batch size limit and the limit on bytes in flight. */
   #nextBatch(): Pending[] {
     const batch: Pending[] = [];
     let bytes = 0, inFlightBytes = this.#inFlightBytes;
@@ -214,15 +214,15 @@ export class Proposer {
     return batch;
   }
 
-  /** Gives the payloads to the leader, which may be this node. Returns whether Raft accepted them. */
+  /** Submits the payloads to the leader, which may be this node. Returns whether Raft accepted them. */
   #hand(payloads: readonly Bytes[]): boolean {
     return this.#context.holder.active?.raw.proposeAll(payloads) === "taken";
   }
 
   /**
-   * Starts a new session, because the state has ended the old one and forgotten its results. Commands that
-   * were already proposed may have been applied, so they are not proposed again. Their calls reject with
-   * `timeout`.
+   * Starts a new session, because the state machine has expired the old one and discarded its results.
+   * Commands that were already proposed may have been applied, so they are not proposed again. Their calls
+   * reject with `timeout`.
    */
   #sessionExpired(): void {
     if (this.#sessionState !== "open") return;

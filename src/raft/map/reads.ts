@@ -23,18 +23,15 @@ interface Round {
 export class Reads {
   readonly #context: CallContext;
   readonly #waits: Waits;
-  /** Reads for which the leader was not asked yet. */
+  /** Reads whose request has not been sent to the leader yet. */
   #fresh: Wait<void>[] = [];
-  /**
-   * The reads for which the leader was asked and has not answered yet, by the number of the request
-   * (`context`).
-   */
+  /** Reads awaiting the leader's response, keyed by request id (`context`). */
   readonly #asked = new Map<number, Round>();
   /** Reads that wait until this node has applied `index`. */
   #confirmed: { readonly index: number; readonly reads: readonly Wait<void>[] }[] = [];
   /**
-   * The context of the latest request. It starts at a random number, because a leader may still answer
-   * requests of this node's former run.
+   * The id (`context`) of the latest request. It starts at a random number, because the leader may still
+   * answer requests sent before this node restarted.
    */
   #lastContext: number;
 
@@ -73,9 +70,9 @@ export class Reads {
   }
 
   /**
-   * Repeats the requests that the leader has not answered for `afterMs` milliseconds. A repeated request
-   * keeps its context, so a late answer to the first request also counts. That is correct, because the first
-   * request was sent after the reads began.
+   * Resends requests that the leader has not answered within `afterMs` ms. A retry keeps its request id
+   * (`context`), so a late answer to the original also counts. This is safe because the original was sent
+   * after the reads began.
    */
   retry(afterMs: number): void {
     const now = this.#context.clock.now(), before = now - afterMs;

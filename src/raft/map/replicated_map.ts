@@ -161,7 +161,7 @@ export class NodeReplicatedMap implements ReplicatedMap {
     if (result.kind === "too-large") {
       return new FlotillaError("too-large", `cannot ${action}: ${explainTooLarge(result)}`);
     }
-    return new FlotillaError("malformed", `cannot ${action}: the replicated state answered ${result.kind}`);
+    return new FlotillaError("malformed", `cannot ${action}: unexpected command result ${result.kind}`);
   }
 }
 

@@ -10,14 +10,14 @@ import type { Random } from "../../lib/random.ts";
 import type { WaitOptions } from "../contract.ts";
 import type { MemberHolder } from "../member/member.ts";
 
-/** What reads, writes and membership changes need from this node. */
+/** The dependencies shared by reads, writes and membership changes. */
 export interface CallContext {
   readonly clock: Clock;
   readonly random: Random;
-  /** How long a call may take if it has no option `timeoutMs`, in milliseconds. */
+  /** The default timeout of a call, in ms. */
   readonly timeoutMs: number;
   readonly holder: MemberHolder;
-  /** Says why there is no leader to ask; undefined if there is one. */
+  /** Returns the reason why no leader is available; undefined if one is. */
   obstacle(): string | undefined;
   /** Makes the node do its pending work at the end of this turn of the event loop. */
   schedule(): void;
@@ -27,9 +27,9 @@ export class Wait<Value> {
   readonly promise: Promise<Value>;
   readonly #resolve: (value: Value) => void;
   readonly #reject: (error: FlotillaError) => void;
-  /** Called once, when the call ends in any way. */
+  /** Called once, when the call resolves or rejects. */
   onEnd: () => void = () => {};
-  /** Makes the error with which the call rejects at its deadline. */
+  /** Creates the error that the call rejects with when it times out. */
   late: () => FlotillaError = () => new FlotillaError("timeout", "no answer in time");
   #open = true;
 
@@ -62,7 +62,7 @@ export class Wait<Value> {
 
 type OpenWait = Pick<Wait<unknown>, "late"> & { reject(error: FlotillaError): void };
 
-/** All open calls of one kind. */
+/** Tracks the pending calls of one kind, such as reads. */
 export class Waits {
   readonly #what: string;
   readonly #sizeMax: number;
@@ -72,8 +72,8 @@ export class Waits {
   #stopped: string | undefined;
 
   /**
-   * `what` names the attempted action. Errors begin with "cannot" and this name. At most `sizeMax` calls may
-   * be open at once.
+   * `what` names the action in error messages: "cannot <what>". `sizeMax` is the maximum number of pending
+   * calls.
    */
   constructor(what: string, sizeMax: number, context: CallContext) {
     this.#what = what;
@@ -87,8 +87,8 @@ export class Waits {
   }
 
   /**
-   * Starts to wait for the answer of a new call. Throws `invalid-option`, `not-running`, `aborted`,
-   * `backpressure` or `no-leader`.
+   * Registers a new pending call. Throws `invalid-option`, `not-running`, `aborted`, `backpressure` or
+   * `no-leader`.
    */
   begin<Value>(options: WaitOptions): Wait<Value> {
     const { timeoutMs = this.#context.timeoutMs, waitForLeader = true, signal } = options;
@@ -118,7 +118,7 @@ export class Waits {
     return wait;
   }
 
-  /** Rejects all open calls and all later ones with `not-running`. */
+  /** Rejects all pending and future calls with `not-running`. */
   stop(reason: string): void {
     this.#stopped = reason;
     this.endAll(this.error("not-running", reason));

@@ -18,8 +18,8 @@ export class Watches {
   readonly #listener: (change: StateChange) => void;
   readonly #hub = new WatchHub(0);
   /**
-   * Increases each time the map is replaced by one that may lack some of the changes already reported. All
-   * watches that are running at that moment then end with the error `compacted`.
+   * Incremented whenever the map is replaced by one that may lack changes already reported. All active
+   * watches then end with the error `compacted`.
    */
   #epoch = 0;
   #hasNews = false;
@@ -69,7 +69,7 @@ export class Watches {
     if (this.#behind !== undefined) return;
     const changes = [...state.changesFrom(this.#state)];
     this.#state = state;
-    // A map with a lower revision, or with the same revision and other content, may lack changes that
+    // A map with a lower revision, or with the same revision but different content, may lack changes that
     // watchers have seen.
     if (revision < before || (revision === before && changes.length > 0)) this.#epoch++;
     this.#hub.restart(revision);

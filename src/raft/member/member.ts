@@ -31,7 +31,7 @@ const MESSAGE_BYTES_MAX = 32_768;
  */
 const INFLIGHT_BYTES_MAX = 1_048_576;
 
-/** What a member needs from its node. */
+/** The callbacks that a node provides to its Raft member. */
 export interface MemberHost {
   send(message: Message): void;
   /** Called after each applied command. */
@@ -175,8 +175,8 @@ export class RaftMember {
   }
 
   /**
-   * Writes, sends and applies everything that the core has ready. Throws what the storage throws. In that
-   * case no message was sent that depends on the failed write, and this member must not continue.
+   * Writes, sends and applies everything that the core has ready. Storage errors propagate. After such an
+   * error this member must stop; it has sent no message that depends on the failed write.
    */
   work(): void {
     while (this.raw.hasReady()) {
@@ -251,7 +251,7 @@ export class RaftMember {
 
   #compact(): void {
     if (this.#entriesSince < SNAPSHOT_ENTRIES && this.#bytesSince < SNAPSHOT_BYTES) return;
-    // A snapshot writes the whole state. If the state is large, the next snapshot waits for more changes.
+    // A snapshot writes the whole state, so large states are snapshotted less often.
     if (this.#bytesSince < this.#state.stateBytes && this.#entriesSince < SNAPSHOT_ENTRIES * 16) return;
     this.#entriesSince = this.#bytesSince = 0;
     const index = this.#applied;

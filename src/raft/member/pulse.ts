@@ -13,8 +13,8 @@ export interface PulseHost {
   readonly clock: Clock;
   readonly tickMs: number;
   /**
-   * After a delay, at most this many missed ticks are made up for. Otherwise a process that was suspended
-   * would believe that its election timeout has passed.
+   * Maximum number of missed ticks to catch up on after a delay. Without a limit, a process that was
+   * suspended would believe that its election timeout has passed.
    */
   readonly ticksMax: number;
   tick(count: number): void;

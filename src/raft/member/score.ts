@@ -30,8 +30,8 @@ export function scoreOf({ qualities, latenessMs, load }: Placement): number {
 }
 
 /**
- * The factor that lengthens a node's election timeout. If exactly two nodes can lead (`candidates`), the
- * factor is from 1 to 2, and a node with a lower score gets a higher factor. Otherwise, the factor is 1.
+ * Returns the multiplier for a node's election timeout. `candidates` is the number of nodes that can lead.
+ * With exactly two, the multiplier ranges from 1 (best score) to 2 (worst score). Otherwise it is 1.
  */
 export function patienceOf(candidates: number, score: number): number {
   return candidates === 2 ? 2 - score / 100 : 1;

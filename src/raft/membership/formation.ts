@@ -18,7 +18,7 @@ import type { Identity } from "../peers/identity.ts";
 import { VOTERS_MAX } from "../options.ts";
 import { listOf, related } from "./strangers.ts";
 
-/** What this node knows about itself and its peers. */
+/** The identities of this node and its peers, on which formation decisions are based. */
 export interface Scene {
   readonly nodeId: string;
   readonly own: Identity;
@@ -26,7 +26,7 @@ export interface Scene {
   readonly peers: ReadonlyMap<string, Identity>;
 }
 
-/** What a member of a cluster knows: everything in `Scene`, and the members in its log. */
+/** A `Scene` plus the cluster's membership according to this node's log. */
 export interface MemberScene extends Scene {
   readonly voters: JointVoters;
   /** All members, with or without a vote. */
@@ -66,8 +66,8 @@ function judgeList(scene: Scene, expects: Listed): Verdict {
   for (const [peerId, peer] of peers) {
     if (!expects.nodeIds.includes(peerId) || sameExpectation(peer.expects, expects)) continue;
     const mine = listOf(nodeId, scene.own), theirs = listOf(peerId, peer);
-    // Two lists may name the same node by different addresses. Until it is known which node is at each
-    // address, only a different number of entries proves that two lists differ.
+    // Two node lists may refer to the same node by different addresses. Until every address is resolved to a
+    // nodeId, only a difference in length proves that the lists differ.
     if (
       entryCount(peer.expects) !== entryCount(expects) || (isResolved(peer.expects) && isResolved(expects))
     ) {

@@ -1,6 +1,6 @@
 /**
- * The agreement of nodes to form or re-form a cluster (formation.ts). One node, the coordinator, proposes a
- * plan to all planned members. The cluster exists once all of them have agreed.
+ * The protocol by which nodes agree to form or re-form a cluster (formation.ts). One node, the coordinator,
+ * proposes a plan to all planned members. The cluster exists once all of them have agreed.
  */
 import { hex } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -20,8 +20,8 @@ export interface FounderHost {
 }
 
 /**
- * Minimum number of reminders that a coordinator sends before it withdraws its plan for a while. The actual
- * number is random, and less than twice as high. If no plan were withdrawn, two coordinators could wait
+ * Minimum number of reminders that a coordinator sends before it withdraws its plan and backs off. The actual
+ * number is random and below twice this minimum. If no plan were withdrawn, two coordinators could wait
  * forever, each for a node that has agreed to the other's plan.
  */
 const REMINDERS = 4;
@@ -49,7 +49,7 @@ export class Founder {
     return (this.#proposed?.plan.from ?? this.#agreed?.plan.from ?? null) !== null;
   }
 
-  /** Whether this node has not agreed to any plan. */
+  /** True unless this node has agreed to a plan. */
   get free(): boolean {
     return this.#agreed === undefined;
   }
@@ -64,8 +64,8 @@ export class Founder {
   }
 
   /**
-   * If the verdict is to form a cluster, proposes a plan for it, unless this node has already proposed an
-   * equal one. After any other verdict, withdraws the proposed plan.
+   * If the verdict is to form a cluster, proposes a plan for it, unless this node has already proposed the
+   * same plan. After any other verdict, withdraws the proposed plan.
    */
   follow(verdict: Verdict): void {
     if (verdict.kind !== "form") return this.#withdraw();

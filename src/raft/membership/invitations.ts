@@ -103,8 +103,8 @@ export function readWelcome(
 }
 
 /**
- * Explains why a node leaves its cluster `own` after it was told that it is not a member any more.
- * `hadLeader`: whether the node has had a leader in this run.
+ * Returns the reason why a node leaves its cluster (`own`) on receiving a `retire` frame. `hadLeader`:
+ * whether the node has had a leader since it started.
  */
 export function whyRetired(
   own: string,

@@ -1,4 +1,4 @@
-/** Changes of the cluster that an operator requests: another leader, or the removal of a member. */
+/** Handles operator requests to transfer leadership or remove a member. */
 import type { Timer } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { WaitOptions } from "../contract.ts";
@@ -19,9 +19,9 @@ const RETRY_MS = 200;
 export interface MemberRequestsContext extends CallContext {
   readonly peers: PeerTable;
   readonly roster: Pick<Roster, "nodeOf">;
-  /** Records that an operator has removed the witness `raftId`, as `SharedWitness.giveUp()` explains. */
+  /** Records that an operator has removed the witness `raftId`. See `SharedWitness.giveUp()`. */
   giveUpWitness(raftId: RaftId): void;
-  /** Asks the leader to remove this node from the members. */
+  /** Asks the leader to remove this node from the cluster. */
   askToLeave(): void;
 }
 
@@ -56,7 +56,7 @@ export class MemberRequests {
     });
   }
 
-  /** Removes a node from the members, as `RaftNode.removeNode()` explains. */
+  /** Removes a node from the cluster. See `RaftNode.removeNode()`. */
   async removeNode(nodeId: string, options: WaitOptions): Promise<void> {
     const { roster } = this.#context;
     const { raftId: own, members } = this.#demandMember(`remove ${shown(nodeId)}`);
@@ -82,7 +82,7 @@ export class MemberRequests {
     });
   }
 
-  /** Prepares the cluster for this node's stop, as `RaftNode.leave()` explains. */
+  /** Prepares the cluster for this node's shutdown. See `RaftNode.leave()`. */
   async leave(): Promise<void> {
     const { member, active } = this.#context.holder;
     // A node without storage on disk asks to be removed. So does a node that is still joining, so that the
@@ -132,7 +132,7 @@ export class MemberRequests {
     return true;
   }
 
-  /** Whether this node is the only voter, and no connected node can join or get a vote. */
+  /** Whether this node is the only voter, and no connected node can join or be promoted to voter. */
   #isLast({ raftId, voters, state }: RaftMember): boolean {
     const others = [...this.#context.peers.identities().values()].filter(({ clusterId, inactive, leaving }) =>
       !inactive && !leaving && (clusterId === null || clusterId === state.clusterId)
@@ -141,8 +141,8 @@ export class MemberRequests {
   }
 
   /**
-   * Returns the connected voter `nodeId`. Without a nodeId, returns the one with the longest log among the
-   * other connected voters that are not leaving.
+   * Returns the raftId of `nodeId` if it is a connected voter. Without a nodeId, picks the voter with the
+   * longest log among the connected peers that are not leaving.
    */
   #successor(nodeId: string | undefined): RaftId | undefined {
     const { holder, peers, roster } = this.#context;

@@ -23,17 +23,20 @@ import { Invitations, readWelcome, whyRetired } from "./invitations.ts";
 import type { Retirement } from "./steward.ts";
 import { meetings, twinOf } from "./strangers.ts";
 
-/** A coordinator asks again for missing agreements after this many calls of `beat()` (member/pulse.ts). */
+/**
+ * The interval at which a coordinator resends its plan to nodes that have not agreed, in calls of `beat()`
+ * (member/pulse.ts).
+ */
 const REMIND_BEATS = 5;
 
-/** What the membership needs from its node. */
+/** The callbacks that a node provides to `Membership`. */
 export interface MembershipHost extends MemberHost {
   describe(nodeId: string): { readonly publicUrl: string | null; readonly draining: boolean };
   /** How suitable this node is as leader, from 0 to 100. */
   score(): number;
   /**
-   * How many nodes must be connected before the cluster may be re-formed, as `Identity.nodesToReform`
-   * explains. `hadLeader`: whether `member` has had a leader in this run.
+   * The minimum number of connected nodes required to re-form the cluster (see `Identity.nodesToReform`).
+   * `hadLeader`: whether `member` has had a leader since this node started.
    */
   nodesToReform(member: RaftMember, hadLeader: boolean): number;
   /** Called when this node has left its cluster, or can no longer take part in it. */
@@ -230,7 +233,7 @@ export class Membership implements MemberHolder {
     this.#hadLeader = true;
   }
 
-  /** Asks the leader to remove this node from the members, because it is about to stop. */
+  /** Asks the leader to remove this node from the cluster before the node shuts down. */
   leave(): void {
     this.#leaving = true;
     this.#announce();
@@ -267,7 +270,7 @@ export class Membership implements MemberHolder {
     this.#context.host.storageFailed(reason);
   }
 
-  /** Handles a welcome: a member says that this node is a member too. */
+  /** Handles a `welcome` frame, which tells this node that it has been added to the sender's cluster. */
   #welcomed(nodeId: string, frame: RaftFrame & { kind: "welcome" }): void {
     const storage = this.#storage;
     if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return;
@@ -283,8 +286,8 @@ export class Membership implements MemberHolder {
       return;
     }
     if (storage.clusterId !== undefined) {
-      // This node changes to another cluster only if that cluster was re-formed from this node's cluster and
-      // has all entries of this node.
+      // This node switches clusters only if the new cluster was re-formed from the current one, and its
+      // snapshot is at least as up to date as this node's log.
       const ours = endOf(this.identity()), theirs = { term: snapshot.term, index: snapshot.index };
       if (!frame.lineage.includes(storage.clusterId) || compareEnds(ours, theirs) > 0) return;
     }
@@ -305,7 +308,7 @@ export class Membership implements MemberHolder {
     }
     if (own !== clusterId && !lineage.includes(own)) return;
     // The sender may be a deposed leader. If this node has applied as many entries as the sender and is still
-    // a member, the retirement is wrong.
+    // a member, it ignores the `retire` frame.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
     // Only a removal during this run prevents the node from joining again. A node that was removed in an
     // earlier run has been restarted since, so it may join.

@@ -22,7 +22,7 @@ export interface RosterContext {
 
 export class Roster {
   readonly #context: RosterContext;
-  /** What `ClusterManager` knows about clients and other nodes. */
+  /** Node details and client load, supplied by `ClusterManager`. */
   knowledge: NodeKnowledge = NO_KNOWLEDGE;
 
   constructor(context: RosterContext) {
@@ -83,7 +83,7 @@ export class Roster {
     }).sort((a, b) => a.nodeId < b.nodeId ? -1 : 1);
   }
 
-  /** Explains why this member knows no leader. */
+  /** Explains why no leader is known. */
   whyNoLeader(): string {
     const { peers, membership: { member } } = this.#context;
     const witness = this.#context.witness(), voters = member?.voters ?? [];

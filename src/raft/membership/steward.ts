@@ -1,6 +1,6 @@
 /**
- * Decides what a leader must change about the members. This file is pure: it compares the members in the log
- * with the connected peers. leader_duties.ts proposes the changes. A change takes effect only when it is
+ * Decides which membership changes the leader must make. This file is pure: it compares the members in the
+ * log with the connected peers. leader_duties.ts proposes the changes. A change takes effect only when it is
  * committed in the log, so a lost connection alone never changes who may vote.
  */
 import type { Configuration } from "../core/configuration.ts";
@@ -12,12 +12,12 @@ import type { Command, MemberRecord } from "../state/commands.ts";
 import { MEMBERS_MAX } from "../state/limits.ts";
 import type { PresentWitness } from "../witness/shared_witness.ts";
 
-/** A learner may get a vote when its log lacks at most this many committed entries. */
+/** A learner may be promoted to voter when it is at most this many entries behind the commit index. */
 const CAUGHT_UP_ENTRIES = 256;
 /** A cluster has a witness only if exactly this many of its voters hold the state. */
 const WITNESSED_VOTERS = 2;
 
-/** Maximum number of leaving members that one change removes. */
+/** Maximum number of leaving members that one configuration change removes. */
 const LEAVERS_MAX = 32;
 
 /** A connected peer, or this node. */
@@ -28,7 +28,7 @@ export interface PresentNode {
   readonly draining: boolean;
 }
 
-/** What a leader knows about the members and its peers. */
+/** The leader's view of the cluster's members and of its connected peers. */
 export interface Estate {
   readonly leader: RaftId;
   readonly clusterId: string;
@@ -57,7 +57,7 @@ export interface Retirement {
   readonly again: boolean;
 }
 
-/** What a leader must change about the members now, and what it must tell its peers. */
+/** The membership changes that the leader must propose now, and the notifications that it must send. */
 export interface Errands {
   /** Peers that must be told that they are members. */
   readonly welcome: readonly string[];
@@ -188,9 +188,9 @@ function nextChange(
   const [dead, ...otherDead] = dataVoters.filter((id) => isDead(estate, id));
   if (dead !== undefined) {
     if (candidate !== undefined) return changeOf(promote(candidate), demote(dead));
-    // Dead voters lose their votes if the cluster can then survive one more crash. Example: 2 of 5 voters are
-    // dead, so the next crash would cost the quorum. When the 2 dead ones have lost their votes, 3 live
-    // voters are left. Their quorum is 2, so the cluster survives the next crash.
+    // Demotes dead voters if that lets the cluster survive one more crash. Example: with 2 of 5 voters dead,
+    // the next crash would break the quorum. Demoting both leaves 3 live voters with a quorum of 2, so the
+    // cluster survives that crash.
     const demoted = dataVoters.length % 2 === 0 ? [dead] : [dead, ...otherDead.slice(0, 1)];
     const left = dataVoters.length - demoted.length;
     if (left > WITNESSED_VOTERS ? left % 2 === 1 : left === WITNESSED_VOTERS && estate.hasWitness) {
@@ -207,9 +207,9 @@ function nextChange(
 }
 
 /**
- * The steps that remove `leavers` from a cluster with these voters. Disconnected voters lose their votes if
- * the connected ones would otherwise have no majority after the removal. Witnesses are removed too, unless
- * exactly two voters that hold the state are left.
+ * The steps that remove `leavers` from a cluster with these voters. Disconnected voters are demoted to
+ * learners if the connected ones would otherwise have no majority after the removal. Witnesses are removed
+ * too, unless exactly two voters that hold the state are left.
  */
 export function removalOf(
   leavers: readonly RaftId[],
@@ -229,8 +229,7 @@ export function removalOf(
 
 /**
  * The learner that has been down for the longest time. The leader removes it to make room for a new node when
- * the state cannot record more members. This happens if crashed nodes are replaced by nodes with new nodeIds
- * again and again.
+ * the member limit is reached. This happens if crashed nodes are repeatedly replaced under new nodeIds.
  */
 function longestAway(estate: Estate): RaftId | undefined {
   const away = (id: RaftId): number => estate.awayMs(estate.records.get(id)?.nodeId ?? "");
@@ -239,13 +238,16 @@ function longestAway(estate: Estate): RaftId | undefined {
   )[0];
 }
 
-/** Whether a member has been down for long, or is connected but takes no part in Raft. */
+/** Whether a member has been down for longer than `voterReplaceAfterMs`, or is connected but inactive. */
 function isDead({ records, present, awayMs, voterReplaceAfterMs }: Estate, raftId: RaftId): boolean {
   const nodeId = records.get(raftId)?.nodeId ?? "";
   return present.get(nodeId)?.identity.inactive ?? awayMs(nodeId) > voterReplaceAfterMs;
 }
 
-/** Returns the node of a member. Undefined if it is not connected, or announces another raftId. */
+/**
+ * Returns the node that runs member `raftId`; undefined if that node is disconnected or announces a different
+ * raftId.
+ */
 function nodeOf({ records, present }: Estate, raftId: RaftId): PresentNode | undefined {
   const node = present.get(records.get(raftId)?.nodeId ?? "");
   return node?.identity.raftId === raftId ? node : undefined;
@@ -262,7 +264,7 @@ function isLeaving(estate: Estate, raftId: RaftId): boolean {
   return raftId !== estate.leader && nodeOf(estate, raftId)?.identity.leaving === true;
 }
 
-/** Whether a learner may get a vote: it is connected, is not about to stop, and has nearly the whole log. */
+/** Whether a learner may be promoted to voter: it is connected, not shutting down, and nearly caught up. */
 function isReady(estate: Estate, raftId: RaftId): boolean {
   const node = nodeOf(estate, raftId);
   if (node === undefined || node.identity.inactive) return false;

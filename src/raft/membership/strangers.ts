@@ -16,8 +16,8 @@ export interface Meeting {
    */
   readonly own: "stay" | "dissolve" | "refuse";
   /**
-   * The nodes that this node and the peer expect, as text for an operator. Different node lists are the
-   * likely cause of two clusters.
+   * This node's and the peer's node lists, formatted for an operator. Mismatched lists are the likely reason
+   * why two clusters formed.
    */
   readonly lists: string;
 }
@@ -41,9 +41,8 @@ export function* meetings(
 }
 
 /**
- * Returns a positive number if `other` must give way to `own`. The cluster with fewer members gives way. If
- * both have equally many, the cluster without data gives way. If that does not decide either, the cluster
- * with the higher id gives way.
+ * Returns a positive number if `own` takes precedence over `other`. The cluster with more members wins. Ties
+ * go to the cluster that has user data, and then to the lower id.
  */
 function compareClusters(own: Identity, other: Identity): number {
   if (own.members !== other.members) return own.members - other.members;

@@ -1,4 +1,4 @@
-/** The frames that the Raft parts of two nodes exchange, besides Raft's own messages in datagrams. */
+/** The frames that nodes exchange for Raft, in addition to the Raft messages sent as datagrams. */
 import type { Bytes } from "../../lib/bytes.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/cbor.ts";

@@ -41,7 +41,7 @@ export interface Identity {
    */
   readonly inactive: boolean;
   /**
-   * Whether the node is about to stop and asks to be removed from the members, because its storage will be
+   * Whether the node is about to stop and asks to be removed from the cluster, because its storage will be
    * lost.
    */
   readonly leaving: boolean;

@@ -4,10 +4,7 @@ import type { Session } from "../../link/contract.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Identity } from "./identity.ts";
 
-/**
- * Maximum number of disconnected nodes for which the end of the last session is remembered. A cluster always
- * has fewer members, so no member is forgotten.
- */
+/** Maximum number of nodes whose disconnect time is remembered. It exceeds the maximum cluster size. */
 const LEFT_MAX = 4_096;
 
 export interface RaftPeer {

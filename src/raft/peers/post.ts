@@ -1,6 +1,6 @@
 /**
- * Sends Raft's messages and frames over the links: small messages as datagrams, larger ones on the streams
- * lane, which is the link's queue for streams, and whole states in parts.
+ * Sends Raft's messages and frames over the links. Small messages travel as datagrams, and larger ones on the
+ * streams lane (the link's queue for streams). Snapshots are split into parts.
  */
 import { type Bytes, concatBytes, hex, unhex } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";

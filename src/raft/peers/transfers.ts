@@ -1,6 +1,6 @@
 /**
- * Sends long frames in parts. The parts use the same queue of the link as the application's streams. Only a
- * limited number of bytes is in flight, so that a large snapshot leaves room for streams in that queue.
+ * Sends long frames in parts, which share a link queue with the application's streams. The bytes in flight
+ * are capped, so that a large snapshot does not starve those streams.
  */
 import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
@@ -12,8 +12,8 @@ export const PART_BYTES = 65_536;
 /** Maximum bytes of a frame that are sent but not yet acknowledged by the receiver. */
 const WINDOW_BYTES = 1_048_576;
 /**
- * How many long frames a peer may send at the same time. A peer never needs to send more than two: a welcome
- * and a leader's snapshot.
+ * Maximum number of concurrent multipart transfers from one peer. A peer never needs to send more than two: a
+ * welcome and a leader's snapshot.
  */
 const INCOMING_MAX = 2;
 
@@ -56,7 +56,7 @@ export class Transfers {
     for (const transfer of this.#outgoing) this.#continue(transfer);
   }
 
-  /** Handles an acknowledgement of the receiver. */
+  /** Handles an acknowledgement from the receiver. */
   taken(session: Session, { id, bytes }: RaftFrame & { kind: "taken" }): void {
     for (const transfer of this.#outgoing) {
       if (transfer.id !== id || transfer.session !== session) continue;
@@ -79,7 +79,7 @@ export class Transfers {
     if (open.size > INCOMING_MAX || content.byteLength === 0 || transfer.taken > total) {
       throw new FlotillaError(
         "malformed",
-        `cannot take a part of a Raft frame: it has ${content.byteLength} bytes, which makes ${transfer.taken} of ${total} bytes, and this peer has ${open.size} incomplete frames`,
+        `invalid part of a Raft frame: the part has ${content.byteLength} bytes, ${transfer.taken} of ${total} bytes have arrived, and this peer has ${open.size} incomplete frames`,
       );
     }
     session.send(CONTROL, this.#port, encodeFrame({ kind: "taken", id, bytes: transfer.taken }));

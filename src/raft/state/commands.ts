@@ -47,7 +47,7 @@ export type Command =
   | { readonly kind: "release-lease"; readonly name: string; readonly token: number }
   /**
    * Sent by the leader when a lease expires. `renewedAt` is taken from the lease that the leader saw. If a
-   * renewal was logged before this command, the lease has another `renewedAt` and stays.
+   * renewal was logged before this command, the lease has a different `renewedAt` and does not expire.
    */
   | {
     readonly kind: "expire-lease";
@@ -60,7 +60,7 @@ export type Command =
   /** Sent by the leader when a raftId has left the configuration for good. */
   | { readonly kind: "remove-member"; readonly raftId: number };
 
-/** A command and what identifies it when it is retried. */
+/** A command, with the session and sequence number used to deduplicate retries. */
 export interface Envelope {
   /**
    * The node's session. Session 0 remembers no results, so use it only for commands that are safe to apply
@@ -70,8 +70,8 @@ export interface Envelope {
   /** The command's number in its session, starting at 1. */
   readonly sequence: number;
   /**
-   * All commands with a sequence below this number were answered and are never retried, so their results may
-   * be forgotten. The number is at most `sequence`.
+   * Commands with a lower sequence number have completed and are never retried, so their results may be
+   * discarded. At most `sequence`.
    */
   readonly doneBelow: number;
   readonly command: Command;
@@ -107,14 +107,14 @@ const ENVELOPE = checked(
   },
 );
 
-/** Encodes a command. Throws `malformed` if `decodeEnvelope()` would refuse the result. */
+/** Encodes a command. Throws `malformed` if `decodeEnvelope()` would reject the result. */
 export function encodeEnvelope(envelope: Envelope): Bytes {
   return encode(ENVELOPE, envelope);
 }
 
 /**
- * Decodes a command. Values in it are views of `bytes`. Throws `malformed` unless `encodeEnvelope()` wrote
- * the bytes.
+ * Decodes a command. Values in it are views of `bytes`. Throws `malformed` if `bytes` is not a valid
+ * encoding.
  */
 export function decodeEnvelope(bytes: Uint8Array): Envelope {
   return decode(ENVELOPE, bytes, "an entry");

@@ -8,7 +8,7 @@ export const SESSION: Codec<number> = whole("a session", 1);
 export const TOKEN: Codec<number> = whole("a lease's token", 0);
 export const TTL_MS: Codec<number> = whole("ttlMs", LEASE_TTL_MS_MIN, LEASE_TTL_MS_MAX);
 
-// These encodings accept texts of any length, so that a command with an oversized text can be decoded and
+// These codecs accept strings of any length, so that a command with an oversized string can be decoded and
 // answered with `too-large`. A command that cannot be decoded gets no result at all.
 export const KEY: Codec<string> = text("a key");
 export const LEASE_NAME: Codec<string> = text("a lease's name");

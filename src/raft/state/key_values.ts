@@ -56,7 +56,7 @@ export class KeyValues {
     return this.#order.page(this.#values, prefix, after, limit);
   }
 
-  /** How much `bytes` would grow if the value of `key` had `valueBytes` bytes. */
+  /** The amount by which `bytes` would grow if `key` were set to a value of length `valueBytes`. */
   growth(key: string, valueBytes: number): number {
     const before = this.#values.get(key);
     return before === undefined

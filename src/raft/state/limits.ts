@@ -13,8 +13,8 @@ export const VALUE_BYTES_MAX = 1_048_576;
  */
 export const STATE_BYTES_MAX = 16_777_216;
 /**
- * Bytes that each key and lease adds to the size of the state, so that the number of small ones is limited
- * too.
+ * The fixed overhead, in bytes, that each key and lease adds to the state's size. It bounds the number of
+ * small items.
  */
 export const ITEM_BYTES = 64;
 
@@ -43,7 +43,7 @@ export const REMOVED_MEMBERS_MAX = 1_024;
 export const INCARNATION_BYTES_MAX = 64;
 /** Maximum bytes of a cluster's id in UTF-8. */
 export const CLUSTER_ID_BYTES_MAX = 128;
-/** Maximum number of former clusters that are remembered: those from which the cluster was re-formed. */
+/** Maximum number of predecessor cluster ids that a re-formed cluster remembers. */
 export const LINEAGE_MAX = 16;
 
 /**

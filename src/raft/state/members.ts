@@ -1,4 +1,4 @@
-/** What the leader knows about the cluster's nodes, and which raftIds were removed for good. */
+/** The member records in the replicated state, and the raftIds that were permanently removed. */
 import { checked, type Codec, FLAG, nullable, oneOf, record, text } from "../../lib/codec.ts";
 import { isNodeId } from "../../lib/ids.ts";
 import { PUBLIC_URL_BYTES_MAX } from "../../lib/limits.ts";

@@ -46,8 +46,8 @@ export class OrderedKeys {
     for (let block = blocks[at]; block !== undefined; block = blocks[++at], place = 0) {
       for (; place < block.length; place++) {
         const key = block[place] as string;
-        // The keys with the prefix are next to each other, and the search did not start before the first of
-        // them. So when a key does not have the prefix, no later key has it.
+        // Keys with the prefix are contiguous, and the scan starts at or after the first of them. So the
+        // first key without the prefix ends the scan.
         if (page.length >= limit || !key.startsWith(prefix)) return page;
         if (key !== after) page.push(key);
       }

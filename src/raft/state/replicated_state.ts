@@ -42,7 +42,7 @@ export interface Applied {
   readonly change: Change | undefined;
 }
 
-/** What changes when a cluster is re-formed from the state of its former cluster. */
+/** The parameters for re-forming a cluster from its predecessor's state. */
 export interface Reformation {
   /** The id of the new cluster: 1 to 128 bytes of UTF-8 without control characters. */
   readonly clusterId: string;

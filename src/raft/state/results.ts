@@ -2,11 +2,11 @@
 import { type Codec, oneOf, union, whole } from "../../lib/codec.ts";
 import { HOLDER, TOKEN, TTL_MS } from "./fields.ts";
 
-/** The things that can be too large. `members` and `leases` are measured in items, the rest in bytes. */
+/** The quantities that have a limit. `members` and `leases` are counts; the rest are sizes in bytes. */
 const LIMITED = ["key", "value", "lease name", "lease holder", "whole state", "leases", "members"] as const;
 
 export type Result =
-  /** The command had its effect. `revision` is the map's revision afterwards. */
+  /** The command succeeded. `revision` is the map's revision afterwards. */
   | { readonly kind: "done"; readonly revision: number }
   /**
    * There was nothing to change: the key to delete does not exist; the lease is not held, has another token
@@ -42,7 +42,7 @@ export const RESULT: Codec<Result> = union("kind", {
   "session-expired": {},
 });
 
-/** Says in words what a `too-large` result means. */
+/** Formats a `too-large` result as an error message. */
 export function explainTooLarge({ what, size, max }: Result & { kind: "too-large" }): string {
   return what === "leases" || what === "members"
     ? `there would be ${size} ${what}, but at most ${max} are allowed`

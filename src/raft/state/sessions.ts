@@ -102,8 +102,8 @@ export class Sessions {
   }
 
   /**
-   * Ends the least recently used sessions until the limits hold. The most recently used session always stays,
-   * because no single session can exceed the limits.
+   * Evicts the least recently used sessions until the session and result counts are within their limits. The
+   * most recently used session always stays, because no single session can exceed the limits.
    */
   #evict(): void {
     while (this.#sessions.size > SESSIONS_MAX || this.#results > RESULTS_MAX) {

@@ -25,7 +25,7 @@ import { RESULT, type Result } from "./results.ts";
 import { type ProposerSession, Sessions } from "./sessions.ts";
 
 const FORMAT = 1;
-/** One array for all empty values, because a map may have very many of them. */
+/** Shared by all empty values, to avoid allocating an array for each. */
 const EMPTY: Bytes = new Uint8Array();
 
 const COUNTER = whole("a revision or token", 0, COUNTER_MAX);

@@ -10,7 +10,7 @@ import { HISTORY_BYTES_MAX, HISTORY_CHANGES_MAX, ITEM_BYTES } from "./limits.ts"
 export class WatchHub {
   readonly #changes: Deque<Change> = new Deque();
   readonly #watchers: Set<() => void> = new Set();
-  /** The revision before the oldest kept change. */
+  /** The revision just before the oldest retained change. */
   #floor: number;
   #bytes = 0;
 
@@ -40,7 +40,7 @@ export class WatchHub {
   }
 
   /**
-   * Drops all changes, because the map was replaced by that of a snapshot at `revision`. If `revision` is
+   * Clears the change history, because the map was restored from a snapshot at `revision`. If `revision` is
    * lower than before, the cluster was re-formed and lost changes that watchers have seen; the caller must
    * end those watches.
    */

@@ -1,7 +1,7 @@
 /**
- * Opens a storage again after its disk has failed, for example because it was full. This has the same effect
- * as a restart of the node: everything that the node had confirmed is in the storage, and a change that was
- * only half written is not.
+ * Reopens the storage after a disk failure, such as a full disk. This has the same effect as a restart of the
+ * node: everything that the node had confirmed is in the storage, and a change that was only half written is
+ * not.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
@@ -15,7 +15,7 @@ const RETRY_MS = 5_000;
 export interface ReopeningContext<Opened extends { close(): void }> {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Gets the event `storagechange` when the storage has failed and when it works again. */
+  /** Emits `storagechange` when the storage fails and when it recovers. */
   readonly events: Emitter<RaftEvents>;
   readonly open: () => Opened | Promise<Opened>;
   /** Called with the storage as soon as it is open again. */
@@ -34,14 +34,14 @@ export class Reopening<Opened extends { close(): void }> {
     this.#context = context;
   }
 
-  /** Why the storage has failed. Null if it works. */
+  /** The reason for the storage failure; null while the storage is healthy. */
   get fault(): string | null {
     return this.#fault;
   }
 
   /**
-   * Tries to open the storage, until that succeeds. The failed storage must be closed. `fault` says why it has
-   * failed.
+   * Keeps trying to reopen the storage, which the caller must already have closed. `fault` describes the
+   * failure.
    */
   start(fault: string): void {
     this.#setFault(fault);
@@ -76,7 +76,7 @@ export class Reopening<Opened extends { close(): void }> {
     }
     this.#reason = "";
     if (this.#stopped) return opened.close();
-    logger.info("the failed storage works again", {});
+    logger.info("the storage has recovered", {});
     use(opened);
     this.#setFault(null);
   }

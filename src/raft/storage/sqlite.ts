@@ -23,20 +23,20 @@ export type SqliteOptions =
     readonly random: Random;
     readonly logger: Logger;
     /**
-     * Whether the disk has failed before. If so, opening the storage writes everything again that a failed
-     * sync may have lost. Opening throws `storage-failed` if the file is missing, or if the disk has no room
-     * for `ROOM_BYTES_MIN` bytes. Default false.
+     * Whether the disk has failed before. If so, opening the storage rewrites everything that a failed sync
+     * may have lost. Opening throws `storage-failed` if the file is missing, or if the disk has no room for
+     * `ROOM_BYTES_MIN` bytes. Default false.
      */
     readonly hasFailed?: boolean;
   }
   & (
-    /** The folder, created if missing. The name of the file is made from the nodeId. */
+    /** The data folder, created if missing. The file name is derived from the nodeId. */
     | { readonly dataDir: string }
     /** The path of the file. Its folder is created if missing. */
     | { readonly path: string }
   );
 
-/** How long to wait for another process to release the file, in ms. That process may be about to end. */
+/** How long to wait for another process to release the file, in ms. That process may be about to exit. */
 const BUSY_MS = 500;
 /** Longest pause between two attempts to open the file, in ms. */
 const RETRY_MS_MAX = 50;
@@ -44,8 +44,8 @@ const RETRY_MS_MAX = 50;
 const WAL_BYTES_MAX = 67_108_864;
 
 /**
- * How much room a disk that was full must have before it is used again. With less, it would soon be full
- * again, and the node would take part in Raft only for moments.
+ * The minimum free disk space required to reopen the storage after a failure. With less, the disk would soon
+ * fill up again, and the node would keep dropping out of Raft.
  */
 const ROOM_BYTES_MIN = 4 * 1_048_576;
 
@@ -58,7 +58,7 @@ const CORRUPT = 11;
 const FULL = 13;
 const NOT_A_DATABASE = 26;
 
-/** An open and locked file, and the member in it. */
+/** An open, locked database file and the member data read from it. */
 export interface OpenSqlite {
   readonly path: string;
   readonly db: DatabaseSync;
@@ -76,8 +76,8 @@ export async function openSqliteStorage(options: SqliteOptions): Promise<RaftSto
 }
 
 /**
- * Opens and locks the file, creates it if it is missing, and resolves with the return value of `use`. A
- * refused file is not changed. Rejects with:
+ * Opens and locks the file, creates it if it is missing, and resolves with the return value of `use`. A file
+ * that fails validation is left untouched. Rejects with:
  * - `unsupported` if the runtime has no `node:sqlite`;
  * - `malformed` if the file is damaged;
  * - `storage-failed` if the disk is full or fails;

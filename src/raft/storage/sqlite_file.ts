@@ -14,14 +14,14 @@ import { dirname, join, resolve } from "node:path";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 
-/** NodeIds that can be used in file names as they are, even if the file system ignores case. */
+/** Matches nodeIds that are safe in file names, even on a case-insensitive file system. */
 const PLAIN_NAME = /^[a-z0-9][a-z0-9._-]{0,63}$/;
 const SLUG_CHARS_MAX = 32;
 const ENDING = ".db";
 
 /**
- * Returns `raft-<nodeId>.db`. A nodeId that cannot be used in a file name is replaced by its usable
- * characters, a `~` and the first 16 digits of its SHA-256.
+ * Returns `raft-<nodeId>.db`. A nodeId that is unsafe in a file name is sanitized and suffixed with `~` and
+ * the first 16 hex digits of its SHA-256 hash.
  */
 export async function fileNameOf(nodeId: string): Promise<string> {
   if (PLAIN_NAME.test(nodeId)) return `raft-${nodeId}${ENDING}`;
@@ -147,7 +147,10 @@ export function writeWhole(path: string, write: (draft: string) => void): void {
   syncFolder(dirname(path));
 }
 
-/** Makes the names of new files in `folder` durable. Windows cannot open folders and does not need this. */
+/**
+ * Syncs `folder` so that its new directory entries are durable. Windows cannot open folders and needs no such
+ * sync.
+ */
 function syncFolder(folder: string): void {
   try {
     const file = openSync(folder, "r");

@@ -74,7 +74,7 @@ export function readMember(db: DatabaseSync): { nodeId: string; member: StoredMe
   if (typeof nodeId !== "string" || (clusterId !== undefined && typeof clusterId !== "string")) {
     throw new FlotillaError(
       "malformed",
-      "the row of the member is missing, or its nodeId or cluster id is not text",
+      "the member row is missing, or its nodeId or cluster id is not text",
     );
   }
   const bytes = db.prepare("SELECT bytes FROM snapshot WHERE id = 1").get()?.["bytes"];

@@ -36,33 +36,33 @@ export interface RaftStorage extends Storage {
    */
   readonly clusterId: string | undefined;
   /**
-   * Stores the content of a `Ready` in one commit, so that a crash keeps all of it or nothing. If `mustSync`
-   * is false, a crash may lose it even after this call has returned.
+   * Stores a `Ready` atomically. If `mustSync` is false, a crash may lose the write even after this call has
+   * returned.
    */
   write(ready: Writable): void;
   /**
    * Assigns this storage to `clusterId` and replaces its content with `snapshot`. The member keeps its raftId
-   * but forgets which vote it has cast, so `clusterId` must differ from the current one. All this is one
-   * durable commit.
+   * but forgets which vote it has cast, so `clusterId` must differ from the current one. The change is atomic
+   * and durable.
    */
   begin(clusterId: string, snapshot: Snapshot | undefined): void;
   /**
-   * Forgets the cluster, deletes the log and draws a new raftId, so that no vote is cast twice. All this is
-   * one durable commit.
+   * Forgets the cluster, deletes the log and generates a new raftId, so that no vote is cast twice. The
+   * change is atomic and durable.
    */
   reset(): void;
   /**
    * Stores `snapshot`, unless the stored one is at least as new. Drops all entries up to and including
-   * `through`, which must not be above the snapshot's index. All this is one durable commit.
+   * `through`, which must not be above the snapshot's index. The change is atomic and durable.
    */
   compact(snapshot: Snapshot, through: number): void;
-  /** Closes the disk. The content can still be read. A second call does nothing. */
+  /** Closes the underlying file, if any. The content can still be read. A second call does nothing. */
   close(): void;
 }
 
 /**
- * The disk under a storage. Each call stores one valid change in one commit. If a call throws, its change may
- * or may not be stored, and all later calls throw too.
+ * The persistence backend of a `RaftStorage`. Each call stores one valid change in one commit. If a call
+ * throws, its change may or may not be stored, and all later calls throw too.
  */
 export interface Keeper {
   /** Stores the content of a `Ready`. `lastIndex`: the last index of the log before this change. */
@@ -90,7 +90,7 @@ export class MirroredStorage implements RaftStorage {
   #mirror: MemoryStorage;
   #closed = false;
 
-  /** `member` is the current content of `keeper`. Without a keeper, the content is lost with this object. */
+  /** `member` is the data currently stored in `keeper`. Without a keeper, nothing is persisted. */
   constructor(member: StoredMember, random: Random, keeper: Keeper | undefined) {
     this.durable = keeper !== undefined;
     this.#keeper = keeper;
@@ -225,7 +225,7 @@ export class MirroredStorage implements RaftStorage {
   }
 }
 
-/** A storage in memory. Its content and its raftId are lost with this object. */
+/** In-memory storage. Neither its content nor its raftId is persisted. */
 export class MemoryRaftStorage extends MirroredStorage {
   constructor(random: Random) {
     super(memberWith(drawRaftId(random), undefined, undefined), random, undefined);

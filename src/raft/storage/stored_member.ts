@@ -74,7 +74,7 @@ export function runFault(entries: readonly Entry[], index: number, term: number)
   return undefined;
 }
 
-/** Explains why this snapshot is invalid, whatever the log contains; undefined if it is valid. */
+/** Validates a snapshot independently of the log. Returns the problem, or undefined if there is none. */
 export function snapshotFault({ index, term, confState }: Snapshot): string | undefined {
   if (index < 1 || term < 1) return `the snapshot ends at entry ${index} of term ${term}`;
   const configuration = configurationOf(confState);
@@ -95,7 +95,7 @@ function placeFault(
     : `entry ${index} has term ${here} in the log and term ${term} in the snapshot`;
 }
 
-/** Copies a member's content to a storage in memory, for reading. */
+/** Builds the in-memory copy of a member's stored data, which serves reads. */
 export function mirrorOf({ hardState, snapshot, offset, offsetTerm, entries }: StoredMember): MemoryStorage {
   const mirror = new MemoryStorage();
   if (offset > 0) {

@@ -7,7 +7,7 @@ import type { PeerTable } from "../peers/peer_table.ts";
 import type { Post } from "../peers/post.ts";
 import type { Records } from "./records.ts";
 
-/** A request fails after this many ms without an answer. */
+/** The request timeout, in ms. */
 const ANSWER_MS_MAX = 2_000;
 
 type Request = Omit<RaftFrame & { kind: "record-request" }, "kind" | "id">;

@@ -8,8 +8,8 @@
 const RECORDS_MAX = 1_024;
 
 /**
- * The disk under a table. Changes are durable when a call returns. After an error, the content of the disk is
- * unknown.
+ * The persistence backend of a `RecordTable`. Changes are durable when a call returns. After an error, the
+ * content of the disk is unknown.
  */
 export interface RecordKeeper {
   put(name: string, content: string): void;
@@ -17,13 +17,13 @@ export interface RecordKeeper {
   close(): void;
 }
 
-/** Like `Records`, but synchronous. Throws what the keeper throws; the table must not be used after that. */
+/** Like `Records`, but synchronous. Errors from the `RecordKeeper` propagate and leave the table unusable. */
 export class RecordTable {
   /** The records by name, oldest first. */
   readonly #records: Map<string, string>;
   readonly #keeper: RecordKeeper | undefined;
 
-  /** `records` is the content of `keeper`. Without a keeper, all records are lost with this object. */
+  /** `records` are the records currently stored in `keeper`. Without a keeper, nothing is persisted. */
   constructor(records: ReadonlyMap<string, string> = new Map(), keeper?: RecordKeeper) {
     this.#records = new Map(records);
     this.#keeper = keeper;

@@ -12,13 +12,13 @@ import { answerAll, type WitnessRecord } from "./witness.ts";
  */
 const MESSAGES_MAX = 512;
 /**
- * How many times a change of the record is attempted. An attempt fails if the other node changed the record,
- * or if the store's answer was lost.
+ * Maximum number of attempts to update the record. An attempt fails if the other node changed the record, or
+ * if the store's answer was lost.
  */
 const ATTEMPTS_MAX = 6;
 /** Pause after an answer was lost, in ms. */
 const RETRY_MS = 50;
-/** After this many ms without an answer of the store, the witness counts as unreachable. */
+/** The witness counts as unreachable after this many ms without a response from its store. */
 const UNREACHABLE_MS = 3_000;
 
 export interface RecordedVoterContext {

@@ -98,7 +98,7 @@ export class RedisRecords implements Records {
       if (client === undefined) this.#open();
       throw new FlotillaError(
         "not-running",
-        "cannot access the record of the witness: Redis is not connected",
+        "cannot access the witness's record: Redis is not connected",
       );
     }
     const { promise: late, reject } = Promise.withResolvers<never>();
@@ -108,7 +108,7 @@ export class RedisRecords implements Records {
       reject(
         new FlotillaError(
           "timeout",
-          `cannot access the record of the witness: Redis did not answer within ${COMMAND_MS_MAX} ms`,
+          `cannot access the witness's record: Redis did not answer within ${COMMAND_MS_MAX} ms`,
         ),
       );
     });

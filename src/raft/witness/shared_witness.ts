@@ -1,6 +1,7 @@
 /**
- * The witness of two nodes (witness.ts). It is a record that both nodes can reach: in Redis or at a witness
- * process. Each node sends its own member's messages to the record and hands the replies to its own core.
+ * The witness of a two-node cluster (witness.ts). It is a record that both nodes can reach: in Redis or at a
+ * witness process. Each node sends its own member's messages to the record and hands the replies to its own
+ * core.
  *
  * The leader creates the record of a new raftId before it proposes to let that raftId vote. A record is never
  * created a second time, because the new one would not contain the earlier votes. If a record is missing, or
@@ -22,18 +23,18 @@ import { contentOf, RecordedVoter } from "./recorded_voter.ts";
 import type { Records } from "./records.ts";
 import { freshRecord, isBeyond } from "./witness.ts";
 
-/** The delay of the witness's acknowledgements while the other node is connected, in ms. */
+/** How long this node holds back the witness's acknowledgements while the other node is connected, in ms. */
 const GRACE_MS = 100;
 /** Time between two attempts to create a record, in ms. */
 const CREATE_AGAIN_MS = 1_000;
 /** A witness votes only in clusters with this many voters that hold the state. */
 const DATA_VOTERS = 2;
 
-/** The witness that a cluster of two nodes has or should get. */
+/** The current or prospective witness of a two-node cluster. */
 export interface PresentWitness {
   readonly nodeId: string;
   readonly raftId: RaftId;
-  /** Whether the store of the witness's record has answered recently. */
+  /** Whether the store that holds the witness's record has responded recently. */
   readonly answers: boolean;
 }
 
@@ -62,10 +63,10 @@ export class SharedWitness {
   readonly #records: Records;
   /** The witnesses to which this node has sent messages: one, or two while one replaces the other. */
   readonly #voters = new Map<RaftId, RecordedVoter>();
-  /** A record that this node has created and whose raftId is not a member yet. */
+  /** A witness whose record this node has created, but which is not a member yet. */
   #candidate: { readonly clusterId: string; readonly raftId: RaftId } | undefined;
   readonly #delayed = new Set<Timer>();
-  /** The witness that an operator has removed, as `giveUp()` explains. */
+  /** The witness that an operator has removed. See `giveUp()`. */
   #givenUp: RaftId | undefined;
   #creating = false;
   #createdAt = -Infinity;
@@ -82,7 +83,7 @@ export class SharedWitness {
     }
   }
 
-  /** Whether the store of the witness `raftId` has answered recently. */
+  /** Whether the store that holds the record of witness `raftId` has responded recently. */
   answers(raftId: RaftId): boolean {
     return this.#voters.get(raftId)?.answers === true;
   }
@@ -95,8 +96,8 @@ export class SharedWitness {
   }
 
   /**
-   * How many nodes must be connected before the cluster may be re-formed, as `Identity.nodesToReform`
-   * explains. `hadLeader`: whether `member` has had a leader in this run.
+   * The minimum number of connected nodes required to re-form the cluster (see `Identity.nodesToReform`).
+   * `hadLeader`: whether `member` has had a leader in this run.
    *
    * A node that starts with an old disk cannot know whether a third node has joined in the meantime. The
    * witness's record shows whether one has. If that record is lost, an operator must decide.
@@ -239,7 +240,7 @@ export class SharedWitness {
   }
 
   #logFailure(thrown: unknown): void {
-    this.#context.logger.debug("the store of the witness did not answer", { reason: reasonOf(thrown) });
+    this.#context.logger.debug("a request to the witness's store failed", { reason: reasonOf(thrown) });
   }
 }
 

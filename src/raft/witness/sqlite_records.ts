@@ -1,6 +1,6 @@
 /**
- * The records of a witness process on disk. They are a table in the same file as Raft's log, so that a node
- * can change between being a witness and holding the state without a new folder.
+ * Persists a witness process's records in a table in the same file as Raft's log. A node can therefore switch
+ * between witness and full member without a new data folder.
  */
 import type { DatabaseSync } from "node:sqlite";
 import { RecordTable } from "./record_table.ts";

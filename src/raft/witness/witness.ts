@@ -73,7 +73,8 @@ export interface WitnessRecord {
   /** The member that got the witness's vote in `term`; 0 if there is none. */
   readonly vote: RaftId;
   /**
-   * The term and index of the latest log end that the witness has acknowledged; 0 and 0 before the first one.
+   * The most up-to-date log position (term and index) that the witness has acknowledged. Both are initially
+   * 0.
    */
   readonly lastTerm: number;
   readonly lastIndex: number;

@@ -4,7 +4,7 @@ import { errorResponse } from "../errors.ts";
 import type { ApiRight, RouteOptions, Serving } from "../serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 
-/** Returns the response for a request that may not use the API, and undefined for all others. */
+/** Returns an error response if the request is denied access to the API, otherwise undefined. */
 export type AccessCheck = (c: HttpContext) => Promise<Response | undefined>;
 
 /**

@@ -33,7 +33,7 @@ export async function listChannels(c: HttpContext, cluster: ServedCluster): Prom
   const asked = c.req.query("limit") ?? String(PAGE_CHANNELS_DEFAULT);
   const limit = wholeNumber("limit", asked, 1, PAGE_CHANNELS_MAX);
   const { prefix = "", after = "" } = c.req.query();
-  // Asks for one channel more than the page can have, to find out whether there is another page.
+  // Fetches one extra channel to detect whether there is a next page.
   const channels = await cluster.serving.channels.list({ prefix, after, limit: limit + 1 });
   const page = channels.slice(0, limit);
   return Response.json({ channels: page, next: channels.length > limit ? page.at(-1)?.name : null });

@@ -5,9 +5,9 @@ import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import { errorResponse } from "../errors.ts";
 
-/** How long a client may pause while it sends a body. */
+/** The idle timeout for reading a request body. */
 const BODY_PAUSE_MS_MAX = 30_000;
-/** The most connectionIds in one request. */
+/** The maximum number of connectionIds per request. */
 const CONNECTION_IDS_MAX = 10_000;
 /** Maximum bytes of a JSON list of connectionIds: enough for 10,000 ids of 256 bytes each. */
 export const CONNECTION_IDS_BYTES_MAX: number = 4 * 1024 * 1024;
@@ -16,8 +16,8 @@ const LINE_FEED = 10;
 // --- Bodies ---
 
 /**
- * Returns the body of `request`, or the response to answer with: 413 if the body is longer than `bytesMax`,
- * 408 if the client pauses for 30 s, and 400 if the connection breaks off.
+ * Returns the body of `request`, or an error response: 413 if the body is longer than `bytesMax`, 408 if the
+ * client pauses for 30 s, and 400 if the connection is lost.
  */
 export async function readBody(request: Request, bytesMax: number, clock: Clock): Promise<Bytes | Response> {
   if (Number(request.headers.get("content-length") ?? 0) > bytesMax) return tooLarge("body", bytesMax);
@@ -40,7 +40,7 @@ export async function readBody(request: Request, bytesMax: number, clock: Clock)
 
 /**
  * Returns the first line of `body` without its line feed, and the rest as a stream. If the body cannot be
- * read, returns the response to answer with, like `readBody()`. A body without a line feed is one line.
+ * read, returns an error response, like `readBody()`. A body without a line feed is one line.
  */
 export async function readFirstLine(
   body: ReadableStream<Uint8Array>,
@@ -70,8 +70,7 @@ type Reader = Pick<ReadableStreamDefaultReader<Uint8Array>, "cancel"> & {
 };
 
 /**
- * Returns the next chunk of the body, or undefined at its end. If reading fails, returns the response to
- * answer with.
+ * Returns the next chunk of the body, or undefined at its end. If reading fails, returns an error response.
  */
 async function nextChunk(reader: Reader, clock: Clock): Promise<Uint8Array | undefined | Response> {
   let paused = false;

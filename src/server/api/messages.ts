@@ -56,7 +56,7 @@ export async function postBroadcast(c: HttpContext, cluster: MessagesCluster): P
   return Response.json(await cluster.broadcast(data, nodeId === undefined ? {} : { nodeId }));
 }
 
-/** Reads a body that is one message. If it cannot be read, returns the response to answer with. */
+/** Reads the request body as one message. Returns an error response if reading fails. */
 export async function messageOf(
   c: HttpContext,
   { serving }: Pick<ServedCluster, "serving">,

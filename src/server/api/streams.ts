@@ -45,8 +45,8 @@ export async function putStreams(c: HttpContext, cluster: StreamsCluster): Promi
   const { totalBytes } = options;
   const streamed = totalBytes === undefined || c.req.query("totalBytes") !== undefined
     ? options
-    // The stream is as long as the body without its first line and the line feed after that line. If the body
-    // is only that line, it may have no line feed, and the subtraction gives -1.
+    // The stream's length excludes the body's first line and its line feed. If the body is a single
+    // unterminated line, the subtraction gives -1.
     : { ...options, totalBytes: Math.max(0, totalBytes - head.line.byteLength - 1) };
   return await streamToMany(cluster, ids, head.rest, streamed);
 }

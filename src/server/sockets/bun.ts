@@ -152,7 +152,7 @@ function withRoutes(options: BunServeOptions): BunServeOptions {
 }
 
 /**
- * Returns the path in `url`, or undefined unless its segments match those that the client sent (`params`).
+ * Returns the path of `url` if its segments match those that the client sent (`params`), otherwise undefined.
  */
 function sentPath(url: string, params: BunRequest["params"]): string | undefined {
   const { pathname } = new URL(url);
@@ -180,8 +180,8 @@ function withHost({ url, method, headers, body, signal }: Request): Request {
 }
 
 /**
- * Returns how many clients can each have an unfinished message of the highest length before these messages fill
- * half of the memory. Bun does not show unfinished messages, so the number of clients is limited instead.
+ * Returns how many clients would fill half of the memory if each had an unfinished message of the maximum
+ * size. Bun does not expose unfinished messages, so the number of clients is limited instead.
  */
 function connectionsInMemory({ messageBytesMax }: ListenSettings): number {
   return Math.floor(memoryBytes() / 2 / messageBytesMax);

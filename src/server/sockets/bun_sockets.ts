@@ -1,6 +1,6 @@
 /**
- * Passes the events of Bun's ServerWebSockets to the code that is the same on all runtimes. `Bun.serve` takes one
- * set of event handlers for all sockets of a server.
+ * Passes the events of Bun's ServerWebSockets to the runtime-independent code. `Bun.serve` takes one set of
+ * event handlers for all sockets of a server.
  */
 import { ownBytes } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/close_codes.ts";
@@ -67,10 +67,7 @@ export function upgradeRequest(
 
 /** The `data` of a socket that this library has upgraded. */
 class Attached {
-  /**
-   * The upgrade of the socket. Set to undefined when the socket has opened, because it would keep the request
-   * in memory.
-   */
+  /** The pending upgrade. Cleared once the socket opens, so that the request can be garbage-collected. */
   #wanted: WantedUpgrade | undefined;
   readonly #sockets: OpenSockets;
   socket: ServerSocket | undefined;
@@ -156,8 +153,8 @@ function heard(ws: BunWebSocket): boolean {
 const corks = new Corks(queueMicrotask);
 
 /**
- * The methods that `ServerSocket` needs, for a socket of Bun. This is a class because closures would need
- * more memory for each socket.
+ * Adapts a Bun WebSocket for `ServerSocket`. This is a class because closures would need more memory for each
+ * socket.
  *
  * Bun makes a system call for each message. So if a socket gets several messages in one turn of the event loop,
  * this class holds back the second one and all later ones, and sends them together at the end of the turn. After

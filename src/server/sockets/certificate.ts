@@ -21,8 +21,8 @@ export function serverTls(certificate: Certificate): ServerTls {
 }
 
 /**
- * Calls `use` whenever the files have a new certificate. `first` is the certificate with which the listener has
- * started. Ignores files that cannot be used, because somebody may still be replacing them.
+ * Calls `use` whenever the files contain a new certificate. `first` is the certificate with which the
+ * listener has started. Ignores files that cannot be used, because they may be only partly updated.
  */
 export function watchCertificate(
   { clock, logger }: ListenSettings,

@@ -3,20 +3,20 @@ import { RateLimit, RateLimits } from "../../link/rate_limit.ts";
 import type { ClientSettings, RemoteAddress } from "../contract.ts";
 import { errorResponse } from "../errors.ts";
 
-/** New connections in the last second are counted for at most this many addresses. */
+/** The maximum number of addresses whose connection rate is tracked. */
 const ADDRESSES_MAX = 10_000;
 /** Refused clients are logged at most once a minute. */
 const WARNINGS = { burst: 1, perSecond: 1 / 60 };
-/** After how many seconds a refused client may try again. */
+/** The `Retry-After` value for refused clients, in seconds. */
 export const RETRY_AFTER = "5";
 
 /** A client that counts as connected. Pass it to `leave()` when the client is gone. */
 export interface Visit {
-  /** The client's address or network. Undefined if the limits for each address do not apply. */
+  /** The client's address or network. Undefined if the per-address limits do not apply. */
   readonly network: string | undefined;
 }
 
-/** Counts the clients of a listener and refuses those above the limits, before anything else is done. */
+/** Counts a listener's clients and enforces the connection limits before any other work is done. */
 export class ConnectionLimiter {
   readonly #settings: ClientSettings;
   readonly #connectionsMax: number;
@@ -33,7 +33,7 @@ export class ConnectionLimiter {
     this.#arrivals = new RateLimits({ burst: perSecond, perSecond }, ADDRESSES_MAX);
   }
 
-  /** Counts a client that wants to connect, or returns the response that refuses it. */
+  /** Counts a new client, or returns an error response if a connection limit has been reached. */
   enter(client: RemoteAddress): Visit | Response {
     const { limits, proxies, clock } = this.#settings;
     if (this.#connections >= this.#connectionsMax) {
@@ -77,7 +77,7 @@ export class ConnectionLimiter {
   }
 }
 
-/** One client can have all IPv6 addresses that begin with the same 64 bits, so these count as one address. */
+/** One client can control a whole IPv6 /64 prefix, so the prefix counts as one address. */
 function networkOf(address: string): string {
   return address.includes(":") ? String((ipNumber(address) ?? 0n) >> 64n) : address;
 }

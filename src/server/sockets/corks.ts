@@ -16,7 +16,7 @@ export class Corks {
     this.#atEnd = atEnd;
   }
 
-  /** Returns a number that is different in each turn. */
+  /** Returns a number that identifies the current turn of the event loop. */
   turn(): number {
     this.#endLater();
     return this.#turn;

@@ -1,25 +1,25 @@
 /**
- * The file descriptors of this process. Each connection and each open file needs one. A runtime that has none
- * left may end, stop accepting connections, or use all of the processor's time.
+ * The file descriptors of this process. Each connection and each open file needs one. A runtime that runs out
+ * of them may crash, stop accepting connections, or spin at 100% CPU.
  */
 import { closeSync, openSync, readdirSync, readFileSync } from "node:fs";
 
 /** At least this many descriptors are left for files and for connections to other nodes. */
 const OTHERS_MIN = 16;
 
-/** How a listener may use the free descriptors. */
+/** A listener's connection limits, derived from the number of free file descriptors. */
 export interface Room {
-  /** How many clients may be connected. */
+  /** The maximum number of connected clients. */
   readonly clients: number;
-  /** When there are more TCP connections than this, including those of clients, the idle ones are closed. */
+  /** Idle connections are closed once the total number of TCP connections exceeds this threshold. */
   readonly idleConnections: number;
-  /** How many TCP connections may be open. */
+  /** The maximum number of open TCP connections. */
   readonly connections: number;
 }
 
 /**
- * Returns how many connections the free descriptors allow, or Infinity if that is unknown. Call this before
- * the listener accepts connections.
+ * Derives connection limits from the number of free descriptors. If that number is unknown, all limits are
+ * Infinity. Call this before the listener accepts connections.
  */
 export function findRoom(): Room {
   const free = freeDescriptors();

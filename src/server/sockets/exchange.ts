@@ -13,7 +13,7 @@ import { errorResponse } from "../errors.ts";
 import type { ConnectionLimiter, Visit } from "./connection_limiter.ts";
 import { isPlainPath } from "./plain_path.ts";
 
-/** The upgrade with which a handler has answered its request. */
+/** A WebSocket upgrade that a request handler has asked for. */
 export interface WantedUpgrade extends UpgradeOptions {
   readonly open: OpenSocket;
   /**
@@ -33,8 +33,8 @@ export interface TcpEnd {
 }
 
 /**
- * A response with this header stands for an upgrade: the adapter upgrades the request and does not send the
- * response.
+ * This header marks a placeholder response for an upgrade: the adapter upgrades the request and does not send
+ * the response.
  */
 const MARK = "x-flotilla-upgrade";
 const VERSION = "13";
@@ -118,7 +118,7 @@ function remoteAddress(from: TcpEnd | null): RemoteAddress {
 }
 
 /**
- * Returns what the function `getConnInfo` of Hono reads from its `env`: `remoteAddr` in Hono's adapter for Deno,
+ * Returns the fields that Hono's `getConnInfo` reads from `env`: `remoteAddr` in Hono's adapter for Deno,
  * `server.requestIP()` in the one for Bun, and `server.incoming` in the one for Node.
  */
 function connectionInfo({ address, port }: RemoteAddress): object {

@@ -30,9 +30,7 @@ import type { RawSocket, ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { Upload } from "./upload.ts";
 
-/**
- * While a client sends a long message, it counts as alive each time that this many further bytes have arrived.
- */
+/** Each time this many more bytes of a long message arrive, the client's heartbeat timeout is reset. */
 const PROGRESS_BYTES = 16_384;
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
@@ -228,7 +226,9 @@ function requestOf(incoming: IncomingMessage): Request | undefined {
   }
 }
 
-/** Returns the response to a request for an upgrade that is not carried out. The connection closes after it. */
+/**
+ * Creates a `ServerResponse` for a declined upgrade request. The connection closes once the response is sent.
+ */
 function responseOn(stream: Duplex, incoming: IncomingMessage): ServerResponse {
   const outgoing = new ServerResponse(incoming);
   outgoing.shouldKeepAlive = false;
@@ -242,7 +242,7 @@ export function isTlsServer(server: object): boolean {
   return server instanceof TlsServer;
 }
 
-/** The response that refuses a handshake. This is text, because a `ServerResponse` costs much more. */
+/** Returns a raw HTTP 403 response to a handshake. This is much cheaper than a `ServerResponse`. */
 function refusalText(reason: string): string {
   const body = JSON.stringify(errorBody("unauthorized", reason));
   const head = [
@@ -282,7 +282,7 @@ class Fragments {
   #at = 0;
   /** How many bytes of all messages have not been passed to the ws package yet. */
   bytes = 0;
-  /** Called when the kernel has taken all messages. */
+  /** Called when all messages have been written to the kernel. */
   onEnd: () => void = () => {};
 
   constructor(webSocket: WsSocket, drained: () => void) {
@@ -360,7 +360,7 @@ function frameOf(data: string | Bytes): Bytes {
   return frame;
 }
 
-/** What the sockets of one listener share. */
+/** The state shared by all sockets of one listener. */
 interface Shared {
   readonly corks: Corks;
   readonly frames: Frames;
@@ -479,14 +479,14 @@ function attach(
   const raw = new NodeSocket(webSocket, tcp, shared);
   const socket = sockets.adopt(raw, wanted);
   raw.drained = () => {
-    // The buffer of a broken connection becomes empty, too, but its bytes were not sent.
+    // A broken connection also empties its buffer, but without sending the bytes.
     if (!tcp.destroyed && !tcp.errored) socket.drained();
   };
   webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
     socket.received(isBinary ? ownBytes(data) : data.toString());
   });
   const meter = new FrameMeter();
-  /** The length of the unfinished message when the client was last heard. */
+  /** The size of the unfinished message when the client's heartbeat timeout was last reset. */
   let heardBytes = 0;
   if (wanted.isNode !== true) {
     tcp.on("data", (bytes: Uint8Array) => {

@@ -9,12 +9,12 @@ import { hostAndPort, localAddress } from "../address.ts";
 import type { ListenSettings } from "../contract.ts";
 
 /**
- * How many new connections may wait until this process accepts them. If strangers keep this queue full, a node
- * that joins has to wait behind them. With a longer queue, that wait would exceed the node's timeout of 5 s.
- * A much shorter queue would often have no room for the node.
+ * The size of the TCP accept queue. If unauthenticated connections keep it full, a joining node has to wait
+ * behind them. With a longer queue, that wait would exceed the node's timeout of 5 s. A much shorter queue
+ * would often have no room for the node.
  */
 const BACKLOG = 1_024;
-/** A listener on Deno is tested when it has accepted no connection for this long. */
+/** On Deno, the listener is probed after it has accepted no connection for this long. */
 const SILENCE_MS = 2_000;
 /** How long the listener may take to accept the test connection. */
 const ACCEPT_MS_MAX = 1_000;
@@ -53,7 +53,7 @@ export async function acceptOn(server: Server, settings: ListenSettings): Promis
  */
 export function closeIdleAbove(server: Server, connectionsMax: number): void {
   let open = 0;
-  /** The connections without a request or a WebSocket, by their remote ends. The oldest comes first. */
+  /** The connections without a request or a WebSocket, keyed by remote address and port, oldest first. */
   const idle = new Map<string, Socket>();
   const closed = function (this: Socket): void {
     open--;
@@ -78,18 +78,21 @@ export function closeIdleAbove(server: Server, connectionsMax: number): void {
   server.on("upgrade", ({ socket }: IncomingMessage) => void idle.delete(remoteEnd(socket)));
 }
 
-/** Names a connection. With TLS, there are two socket objects for each connection, with the same name. */
+/**
+ * Returns a key that identifies a connection. A TLS connection has two socket objects, which get the same
+ * key.
+ */
 function remoteEnd({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress}:${remotePort}`;
 }
 
 /**
- * Reopens the listener if it has stopped accepting connections. On Deno (2.9.5) that happens without an error
- * after the process had no free file descriptor for a connection. To detect this, the process connects to its
- * own listener when there was no new connection for a while. Open connections are not affected.
+ * Reopens the listener if it has stopped accepting connections. On Deno (2.9.5), a listener silently stops
+ * accepting once the process has run out of file descriptors. To detect this, the process opens a test
+ * connection to its own listener after a period without new connections. Open connections are not affected.
  *
- * Does nothing if Deno's permissions do not allow that connection. Without permission, Deno would refuse the
- * connection, or pause the process to ask the user.
+ * Does nothing if Deno's permissions do not allow the test connection. Without permission, Deno would refuse
+ * the connection, or pause the process to ask the user.
  */
 function watchSilence(
   server: Server,

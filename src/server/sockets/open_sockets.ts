@@ -10,8 +10,8 @@ import { HEARTBEAT_CHECKS, type RawSocket, ServerSocket } from "./server_socket.
 export const LISTENER_CLOSE_MS = 1_000;
 
 /**
- * The sockets are divided into this many shares, which are checked one after the other. Pinging 10,000 sockets
- * at once would block the process for a quarter of a second.
+ * The sockets are divided into this many groups, which are checked one after the other. Pinging 10,000
+ * sockets at once would block the process for a quarter of a second.
  */
 const SHARES = 16;
 

@@ -3,17 +3,19 @@ import type { ResolvedLimits } from "../limits.ts";
 
 /** The size of a burst: a client may send this many milliseconds' worth of its rate limits at once. */
 const BURST_MS = 250;
-/** How often the event loop is tested while clients send much. */
+/** The interval between measurements of event loop lag under heavy client traffic. */
 const TEST_MS = 50;
 /** The event loop counts as overloaded if a timer fires this many milliseconds late. */
 const LATE_MS = 50;
-/** While the server is overloaded, it lowers the limits of its clients, but never below this share of them. */
+/**
+ * Under overload, the server lowers the clients' rate limits, but never below this fraction of the configured
+ * values.
+ */
 const SHARE_MIN = 0.01;
 
 /**
- * The pace at which each client of a listener may send. While the event loop is overloaded, the pace is lower,
- * so that messages of other nodes and health checks do not have to wait. Clients that send little do not
- * notice this.
+ * The per-client rate limits of a listener. They are lowered while the event loop is overloaded, so that
+ * health checks and messages from other nodes are not delayed. Low-traffic clients are unaffected.
  */
 export class Pace {
   readonly clock: Clock;
@@ -60,7 +62,7 @@ export class Pace {
   }
 }
 
-/** How much one client may send now. */
+/** One client's token buckets for messages and bytes. */
 export class Allowance {
   readonly #pace: Pace;
   #messages = 0;
@@ -72,8 +74,8 @@ export class Allowance {
   }
 
   /**
-   * Counts what the client has sent. Returns for how many milliseconds the server should read nothing more
-   * from the client.
+   * Deducts received messages and bytes from the allowance. Returns how long to pause reading from the
+   * client, in ms.
    */
   use(messages: number, bytes: number): number {
     this.#messages -= messages;

@@ -1,9 +1,9 @@
 /**
- * Refuses paths that have a second spelling. A proxy may deny `/api`, but forward `/.\\api` or `/%61pi`, which
- * URL parsers and routers treat as the same path.
+ * Refuses non-canonical paths. A proxy may deny `/api`, but forward `/.\\api` or `/%61pi`, which URL parsers
+ * and routers treat as the same path.
  */
 
-/** The most segments that a path may have. */
+/** The maximum number of segments in a path. */
 export const SEGMENTS_MAX = 64;
 
 /** Matches the scheme and host of a request target in absolute form (RFC 9112, 3.2.2). */
@@ -19,7 +19,7 @@ export function pathOf(target: string): string {
   return path === "" ? "/" : path;
 }
 
-/** Whether every proxy and server reads `path` in the same way. */
+/** Whether every proxy and server interprets `path` in the same way. */
 export function isPlainPath(path: string): boolean {
   return path.startsWith("/") && !VANISHING_SEGMENT.test(path) && !OTHER_SPELLING.test(path) &&
     path.split("/").length <= SEGMENTS_MAX + 1 && decoded(path) !== undefined;

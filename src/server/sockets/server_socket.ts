@@ -14,9 +14,9 @@ import { Allowance, type Pace } from "./pace.ts";
 /** How long the client may take to answer a close frame. After that, the socket is terminated. */
 export const CLOSE_TIMEOUT_MS = 5_000;
 /**
- * The limit for the messages of one client that the `message` handler is still handling, in bytes. Beyond it,
- * the server reads nothing more from the client. This is much more than one message, because a handler may wait
- * for something else from the same client, for example for the credit of a stream.
+ * The maximum total size of one client's messages that are still being handled, in bytes. Beyond it, the
+ * server pauses reading from the client. The limit is much larger than one message, because a handler may be
+ * waiting for more data from the same client, such as stream credit.
  */
 const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
 /** Each message that is being handled counts as its length plus this many bytes. */
@@ -47,7 +47,7 @@ export interface RawSocket {
 
 /**
  * The part of a socket that is the same on every runtime. It enforces the message limit and the deadline for
- * closing, holds back clients that send too fast, closes the socket if a handler fails, and emits exactly one
+ * closing, throttles clients that send too fast, closes the socket if a handler fails, and emits exactly one
  * close event, after all other events. Adapters report events with `arrived()`, `received()`, `drained()`,
  * `heard()` and `ended()`, in any order and also repeatedly.
  */
@@ -71,7 +71,10 @@ export class ServerSocket implements Socket {
   readonly #heartbeat: Bytes | undefined;
   /** How much the client may send now. Undefined until the client sends something, to save memory. */
   #allowance: Allowance | undefined;
-  /** The pause in reading after the client has sent more than its allowance. Undefined if there is none. */
+  /**
+   * The timer that resumes reading after the client has exceeded its allowance. Undefined unless the client
+   * is throttled.
+   */
   #rest: Timer | undefined;
   #unhandledBytes = 0;
   #paused = false;

@@ -29,7 +29,7 @@ export function openStandard(
     if (!hasGone) sockets.abandon(wanted);
     hasGone = true;
   };
-  // Deno does not report that a client has gone before its socket could open.
+  // Deno fires no event if a client disconnects before its socket opens.
   const deadline = settings.clock.timer(settings.heartbeatTimeoutMs, gone);
   webSocket.addEventListener("close", gone);
   webSocket.addEventListener("open", () => {
@@ -48,7 +48,7 @@ function adopt(
 ): void {
   const events: SocketEvents = {
     message(data) {
-      // Limits the client's pace only if the server can stop reading from this socket.
+      // Rate-limits the client only if the server can stop reading from this socket.
       if (webSocket.pause !== undefined) server.arrived(1, data.length);
       server.received(data);
     },

@@ -1,11 +1,14 @@
-/** Finds and limits the messages that clients begin but do not finish. For runtimes that show the raw bytes. */
+/**
+ * Tracks partially received client messages and limits their memory. Needs a runtime that exposes the
+ * socket's raw bytes.
+ */
 
 /** Each fragment, and each piece in which it arrives, takes about this much memory in addition to its bytes. */
 const OVERHEAD_BYTES = 256;
 const MASK_BYTES = 4;
 const CONTROL = 8;
 
-/** Follows the frames that one client sends (RFC 6455, 5.2), without decoding them. */
+/** Tracks the frame boundaries in one client's byte stream (RFC 6455, 5.2), without decoding payloads. */
 export class FrameMeter {
   /** How much memory the client's unfinished message takes. 0 if there is none. */
   unfinishedBytes = 0;

@@ -2,8 +2,8 @@ import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 
 /**
- * How long a client may pause while it sends a body that is discarded. After a longer pause, the server does
- * not wait for the end of the body.
+ * The idle timeout for draining a discarded request body. When it expires, the server stops waiting for the
+ * rest of the body.
  */
 const PAUSE_MS_MAX = 1_000;
 

@@ -26,7 +26,7 @@ const DESCRIPTORS = 1_024;
 const LATENCY_FACTOR_MAX = 3;
 /** How many characters a node may log in a second. */
 const LOG_CHARS_PER_SECOND_MAX = 1_000;
-/** The unit of the processor time in /proc/PID/stat. */
+/** The length of a clock tick, the unit of CPU time in /proc/PID/stat. */
 const MS_PER_TICK = 10;
 const TOKEN = crypto.randomUUID();
 const PATIENCE_MS = 60_000;
@@ -52,7 +52,7 @@ class AttackedNode {
     return new AttackedNode(port, child);
   }
 
-  /** Records how much memory the node uses. Throws if it has ended. */
+  /** Records the node's memory use. Throws if the node's process has exited. */
   look(): void {
     const status = readFileSync(`/proc/${this.child.pid}/status`, "utf8");
     const [, kibibytes] = /VmRSS:\s+(\d+) kB/.exec(status) ?? [];

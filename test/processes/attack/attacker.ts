@@ -1,6 +1,6 @@
 /**
  * Opens hostile connections to nodes. The rate is steady, so that this process leaves the nodes enough
- * processor time. Runs on Node until its time is over. The environment variable FLOTILLA_ATTACKER contains
+ * processor time. Runs on Node for a limited time. The environment variable FLOTILLA_ATTACKER contains
  * an `AttackerJob` as JSON.
  */
 import { connect, type Socket } from "node:net";

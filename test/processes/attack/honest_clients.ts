@@ -2,7 +2,7 @@ import { until } from "../../support/until.ts";
 
 /** How often each client sends a message, in milliseconds. */
 const SEND_MS = 2_000;
-/** How many clients connect at the same time. */
+/** The maximum number of concurrent connection attempts. */
 const CONNECTING = 50;
 
 interface HonestClient {
@@ -50,7 +50,7 @@ export class HonestClients implements Disposable {
     this.#clients[Number(id.split("-")[1])] = client;
   }
 
-  /** Makes all clients send, at evenly distributed times. */
+  /** Starts the send loops of all clients, evenly staggered. */
   start(): void {
     for (const [index, client] of this.#clients.entries()) {
       const to = this.#clients[(index + 1) % this.#clients.length] as HonestClient;

@@ -7,7 +7,7 @@ import { connect, type FlotillaClient } from "../../../mod.ts";
 /** How long a plain client waits before it connects to its first node again. */
 const RETRY_MS = 100;
 
-/** What a plain client learnt when its socket closed. */
+/** The close code and redirect that a plain WebSocket client received. */
 export interface Told {
   /** The origin of the node that closed the socket: `ws://127.0.0.1:port`. */
   readonly from: string;

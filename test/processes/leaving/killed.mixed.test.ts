@@ -14,8 +14,8 @@ interface Case {
   /** Whether the leaving node itself is killed. Otherwise the leader of the remaining nodes is killed. */
   readonly killsLeaving: boolean;
   /**
-   * If true, the node is killed after some clients have moved. If false, it is killed as soon as the leaving
-   * node begins to leave.
+   * If true, the kill happens after some clients have moved. If false, it happens as soon as the leave
+   * begins.
    */
   readonly midway: boolean;
 }
@@ -88,8 +88,8 @@ for (const mesh of share(MESHES, 0, MESHES.length)) {
 }
 
 /**
- * Connects a client that does not reconnect elsewhere. The leaving node waits some seconds for this client,
- * so the node still runs when the other clients have moved.
+ * Connects a client that does not reconnect elsewhere. The leaving node waits a few seconds for this client,
+ * so the node is still running after the other clients have moved.
  */
 async function connectDeserter({ url }: LeavingNode): Promise<void> {
   const deserter = new WebSocket(`${url}/ws?id=deserter`);

@@ -1,4 +1,7 @@
-/** Nodes that leave and return, each in its own process, and clients that follow them and get messages. */
+/**
+ * A test fleet of node processes that leave and rejoin, with clients that follow redirects and receive
+ * messages.
+ */
 import { type Cluster, type ClusterView, createCluster, type Outcome } from "../../../mod.ts";
 import { type Child, startChild } from "../../support/child.ts";
 import { freePort } from "../../support/free_port.ts";
@@ -8,13 +11,13 @@ import { scale } from "../../support/scale.ts";
 import { until } from "../../support/until.ts";
 import { type Follower, PlainFollower, SdkFollower, type Told } from "./followers.ts";
 
-/** The share of clients that use a plain WebSocket instead of the SDK. */
+/** The fraction of clients that use a plain WebSocket instead of the SDK. */
 export const PLAIN_SHARE: number = 1 / 3;
 /** How long clients may take to connect to the expected nodes. */
 export const BACK_MS = 20_000;
-/** How long a test may take. */
+/** The timeout for each test. */
 export const PATIENCE_MS = 150_000;
-/** How many clients connect at the same time. */
+/** The maximum number of concurrent connection attempts. */
 const CONNECTING = 100;
 const START_MS = 20_000;
 /** How long a node may take to leave: slightly more than its default limit of 30 s. */
@@ -157,7 +160,7 @@ export class LeavingFleet implements AsyncDisposable {
     }, START_MS);
   }
 
-  /** Waits until all of `nodes` report the same one of these nodes as leader, and returns that node. */
+  /** Waits until all `nodes` agree on a leader among themselves, and returns that leader. */
   async leader(nodes: readonly LeavingNode[] = this.nodes): Promise<LeavingNode> {
     let leader: LeavingNode | undefined;
     await until("all nodes have one leader", async () => {
@@ -174,7 +177,7 @@ export class LeavingFleet implements AsyncDisposable {
 
   /**
    * Connects `count` clients, spread over all nodes, and waits until the router knows them. `plainShare` is
-   * the share of clients that use a plain WebSocket instead of the SDK.
+   * the fraction of clients that use a plain WebSocket instead of the SDK.
    */
   async connect(count: number, plainShare: number = 0): Promise<void> {
     const first = this.#clients;
@@ -194,7 +197,7 @@ export class LeavingFleet implements AsyncDisposable {
   }
 
   /**
-   * Disconnects all clients, waits until the router knows none, and forgets the outcomes of their messages.
+   * Disconnects all clients, clears the recorded outcomes, and waits until the router has no routes to them.
    */
   async disconnect(): Promise<void> {
     for (const follower of this.#followers.splice(0)) follower.close();
@@ -225,7 +228,9 @@ export class LeavingFleet implements AsyncDisposable {
     this.told.push({ ...told, isRight });
   }
 
-  /** Starts to send numbered messages. Each client gets one message every `rounds` × `everyMs` milliseconds. */
+  /**
+   * Starts sending numbered messages. Each client gets one message every `rounds` × `everyMs` milliseconds.
+   */
   send({ everyMs = scale(30, 10), rounds = 1 }: { everyMs?: number; rounds?: number } = {}): void {
     this.#sending = setInterval(() => {
       const number = this.#next++;

@@ -39,7 +39,7 @@ for (const mesh of share(MESHES, 0, 2)) {
           Object.keys(others).filter((outcome) => !["closed", "not-found"].includes(outcome)),
         ).toEqual([]);
         expect(fleet.told.filter(({ isRight }) => !isRight)).toEqual([]);
-        // Every node has redirected some plain clients.
+        // Every node has redirected some plain WebSocket clients.
         expect(new Set(fleet.told.map(({ from }) => from)).size).toBe(fleet.nodes.length);
         report(`rolling restart over ${mesh.name}`, {
           clients: CLIENTS,

@@ -1,7 +1,7 @@
 /** SDK clients in rooms, and what they have sent and received. */
 import { connect, type FlotillaClient, silentLogger } from "../../../mod.ts";
 
-/** A time during which a client was subscribed on one node. */
+/** An interval during which a client was subscribed on one node. */
 interface Stay {
   readonly node: string;
   readonly from: number;
@@ -31,7 +31,7 @@ export class Listener {
     await room.subscribe();
   }
 
-  /** Returns the node on which the client was subscribed from `from` to `to` without a break. */
+  /** Returns the node on which the client stayed subscribed for the whole interval [`from`, `to`]. */
   nodeDuring(from: number, to: number): string | undefined {
     return this.stays.find((stay) => stay.from <= from && stay.to >= to)?.node;
   }

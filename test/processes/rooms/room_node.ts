@@ -1,6 +1,6 @@
 /**
- * A node with channels. The environment variable FLOTILLA_ROOM_NODE contains its settings, a `RoomNodeJob` as JSON.
- * On SIGUSR2, the node loses all packets from and to other nodes for some time.
+ * A node with channels. The environment variable FLOTILLA_ROOM_NODE contains its settings, a `RoomNodeJob` as
+ * JSON. On SIGUSR2, the node drops all packets to and from other nodes for `cutMs`.
  */
 import { appendFileSync } from "node:fs";
 import process from "node:process";
@@ -16,7 +16,7 @@ export interface RoomNodeJob {
   readonly nodeId: string;
   readonly port: number;
   readonly nodes: readonly string[];
-  /** The file for lines `time up nodeId` and `time down nodeId`. */
+  /** The path of the log file. It has lines such as `<time> up <nodeId>` and `<time> down <nodeId>`. */
   readonly log: string;
   readonly transport: WaySettings;
   readonly cutMs: number;

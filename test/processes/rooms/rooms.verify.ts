@@ -1,6 +1,6 @@
 /**
- * Rooms over real nodes on three runtimes, which are killed, paused, cut off and restarted while clients publish.
- * The environment variable ROOMS_SECONDS is the length of the test for each transport.
+ * Tests rooms with real nodes on three runtimes. The nodes are killed, paused, partitioned and restarted
+ * while clients publish. The environment variable ROOMS_SECONDS sets the test duration per transport.
  */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -35,7 +35,7 @@ const ARRIVAL_MS = 5_000;
 class RoomNode {
   readonly runtime: Runtime;
   readonly port: number;
-  /** The times at which the process began and ended. */
+  /** The start and end time of each run of the process. */
   readonly runs: { readonly from: number; to: number }[] = [];
   readonly #job: Omit<RoomNodeJob, "cutMs">;
   #child: Child | undefined;
@@ -74,7 +74,7 @@ class RoomNode {
     process.kill(this.#child?.pid as number, "SIGUSR2");
   }
 
-  /** Returns the times during which this node was connected to the node `other`. */
+  /** Returns the intervals during which this node was connected to the node `other`. */
   sight(other: string): { from: number; to: number }[] {
     const times: { from: number; to: number }[] = [];
     const events = readFileSync(this.#job.log, "utf8").split("\n").map((line) => line.split(" "));
@@ -84,8 +84,7 @@ class RoomNode {
       if (event === "up") times.push({ from: Number(time), to: Infinity });
       else if (latest !== undefined) latest.to = Number(time);
     }
-    // A killed process cannot log the end of its connections. They have ended when the process ended, at the
-    // latest.
+    // A killed process cannot log its disconnections, so clamp each interval to the time the process exited.
     for (const time of times) {
       const run = this.runs.find(({ from, to }) => from <= time.from && time.from <= to);
       time.to = Math.min(time.to, run?.to ?? Infinity);
@@ -112,7 +111,7 @@ async function disturb(nodes: readonly RoomNode[], below: (limit: number) => num
   await sleep(systemClock, below(FAULT_PAUSE_MS));
 }
 
-/** Returns what a node knows about the rooms. */
+/** Returns a node's view of the rooms and their members. */
 async function knowledge({ port }: RoomNode): Promise<string> {
   const ask = async (path: string): Promise<unknown> =>
     await (await fetch(`http://127.0.0.1:${port}/api/channels${path}`)).json();

@@ -30,7 +30,7 @@ function follows(left: readonly Operation[], entries: Entries, last: number, rev
   });
 }
 
-/** Returns all possible maps after `operation`, or none if the answer of `operation` is not possible. */
+/** Returns every map state that `operation` can produce, or none if its recorded answer is impossible. */
 function outcomes(
   { key, call, answer }: Operation,
   entries: Entries,

@@ -254,7 +254,7 @@ describe("the checker", () => {
     });
   });
 
-  test("expectLinearizable() throws an explanation only for a history that is not linearizable", () => {
+  test("expectLinearizable() accepts a linearizable history, and otherwise throws an error with an explanation", () => {
     expect(() => expectLinearizable(history([1, 2, set("a"), done(1)]))).not.toThrow();
     expect(() => expectLinearizable(history([1, 2, get, found("a", 1)]))).toThrow(
       "not linearizable, key k: client 0, 1 to 2: get: found a at 1\nnobody wrote this value to this key",

@@ -22,7 +22,9 @@ export type Verdict =
 
 /** The maximum number of search states for each key. Each state needs up to a few hundred bytes. */
 const STATES_MAX = 500_000;
-/** The explanation shows only this many operations: the last ones of the longest possible order. */
+/**
+ * The maximum number of operations shown in an explanation, taken from the end of the longest valid order.
+ */
 const SHOWN_OPERATIONS = 12;
 
 /**

@@ -28,7 +28,7 @@ function tinyHistory(seed: number, keys: number, unknown: number): Operation[] {
 }
 
 /**
- * Compares the checker with brute force. Returns the seeds with different results, and the number of
+ * Compares the checker with brute force. Returns the seeds on which they disagree, and the number of
  * linearizable histories.
  */
 function compare(keys: number, unknown: number): { differ: [number, boolean][]; good: number } {

@@ -5,8 +5,8 @@ import type { History } from "./history.ts";
 import { type Answer, type Call, mentioned } from "./operation.ts";
 
 /**
- * The map as a client uses it. If a call fails, its promise rejects. `History` then decides from the error
- * whether the call may have changed the map.
+ * A client's interface to the map. If a call fails, its promise rejects. `History` then decides from the
+ * error whether the call may have changed the map.
  */
 export interface KeyValue {
   get(key: string): Promise<{ readonly value: string; readonly revision: number } | undefined>;
@@ -34,8 +34,8 @@ export interface ClientsOptions {
   readonly stores: readonly KeyValue[];
   readonly keys: readonly string[];
   /**
-   * The mean pause of a client between two calls, in ms. Pauses are distributed evenly from 0 to twice this
-   * value. It must not be 0, because simulated time might then not advance.
+   * A client's mean think time between calls, in ms, uniformly distributed from 0 to twice this value. Must
+   * not be 0, or simulated time might not advance.
    */
   readonly thinkMs: number;
   /**
@@ -45,10 +45,10 @@ export interface ClientsOptions {
   readonly label?: string;
 }
 
-/** The shares of `get`, `set` and `compareAndSet` among all calls. The remaining calls are deletes. */
+/** The fractions of calls that are `get`, `set` and `compareAndSet`. The remaining calls are deletes. */
 const GETS = 0.4, SETS = 0.3, COMPARES = 0.22;
 /**
- * The share of compare-and-sets that expect a missing key. In addition, a client expects a missing key
+ * The fraction of compare-and-sets that expect a missing key. In addition, a client expects a missing key
  * whenever it does not know the key's revision.
  */
 const EXPECTS_NOTHING = 0.15;
@@ -125,7 +125,7 @@ function randomCall(random: Random, seen: number, value: string): Call {
   return { kind: "compare-and-set", expected: random.float() < EXPECTS_NOTHING ? 0 : seen, value };
 }
 
-/** Returns the revision of the key after the call, or undefined if the answer does not show it. */
+/** Returns the key's revision after the call, or undefined if the answer does not reveal it. */
 function revisionAfter(call: Call, answer: Answer): number | undefined {
   const absent = answer.kind === "not-found" || call.kind === "delete" ||
     (answer.kind === "conflict" && answer.revision === 0);

@@ -1,4 +1,4 @@
-/** The operations on one key that the search has not yet put in order, and which of them can be next. */
+/** The operations on one key that the search has not yet linearized, and which of them can be next. */
 import { type Interval, writtenRevision } from "./intervals.ts";
 
 /**
@@ -7,7 +7,7 @@ import { type Interval, writtenRevision } from "./intervals.ts";
  */
 export class Entries {
   readonly intervals: readonly Interval[];
-  /** The indexes of the taken intervals. These are the ones that the search has already put in order. */
+  /** The indexes of the taken (already linearized) intervals. */
   readonly taken: number[] = [];
   /**
    * The number of remaining intervals that must still be taken, because their operations certainly happened.
@@ -16,7 +16,7 @@ export class Entries {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   /**
-   * One bit for each interval, set once the search has put the interval in order. `key()` turns each 16-bit
+   * One bit for each interval, set once the search has linearized the interval. `key()` turns each 16-bit
    * word into one character.
    */
   readonly #bits: Uint16Array;

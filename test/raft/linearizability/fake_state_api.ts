@@ -1,5 +1,6 @@
 /**
- * A fake of a node's `/api/state` that stores its data in an atomic map. Tests can replace single answers.
+ * A fake of a node's `/api/state` that stores its data in an atomic map. Tests can override individual
+ * responses.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";

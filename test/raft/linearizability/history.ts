@@ -4,17 +4,14 @@ import { FlotillaError } from "../../../src/lib/errors.ts";
 import type { Answer, Call, Operation } from "./operation.ts";
 
 /**
- * What is known about a failed call. `refused`: its write was not applied and never will be. `unknown`: its
- * write may have been applied, or may still be applied.
+ * The outcome of a failed call. `refused`: its write was not applied and never will be. `unknown`: its write
+ * may have been applied, or may still be applied.
  */
 export type Fate = "unknown" | "refused";
-/**
- * Returns what is known about a call that failed with this error. Returns undefined for an error that no
- * client should get. Such an error makes the test fail.
- */
+/** Classifies a failed call by its error. Returns undefined for an unexpected error, which fails the test. */
 export type FateOf = (thrown: unknown) => Fate | undefined;
 
-/** After these errors, a write may have been applied or may still be applied later. */
+/** Error codes that leave a write's outcome unknown: it may have been applied, or may still be applied. */
 const UNKNOWN_CODES: readonly string[] = ["timeout", "node-lost", "aborted"];
 
 export function leavesUnknown(code: string): boolean {
@@ -22,8 +19,8 @@ export function leavesUnknown(code: string): boolean {
 }
 
 /**
- * Returns a function that uses the code of an error to decide what is known about the failed call.
- * `isRefused` returns whether a code means that the write was not applied and never will be.
+ * Returns a function that classifies a failed call by its error code. `isRefused` returns whether a code
+ * means that the write was not applied and never will be.
  */
 export function fateByCode(isRefused: (code: string) => boolean): FateOf {
   return (thrown) => {

@@ -17,7 +17,8 @@ afterEach(async () => {
 });
 
 /**
- * Writes a value to a server that answers with `instead`, and returns the outcome that the client reports.
+ * Writes a value while the handler `instead` overrides the server's response. Returns the outcome that the
+ * client reports.
  */
 async function fateAfter(instead: (response: ServerResponse) => void): Promise<string> {
   api.instead = instead;

@@ -21,8 +21,8 @@ export class RequestError extends Error {
 }
 
 /**
- * If `thrown` is a `RequestError`, returns what is known about the request. Otherwise returns undefined: the
- * answer of the node was not valid.
+ * Returns the `Fate` of a `RequestError`. Returns undefined for any other error, which indicates an invalid
+ * response from the node.
  */
 export function fateOfRequest(thrown: unknown): Fate | undefined {
   return thrown instanceof RequestError ? thrown.fate : undefined;
@@ -36,7 +36,7 @@ interface Response {
 
 type Headers = Readonly<Record<string, string>>;
 
-/** The statuses after which nothing was applied: there were too many requests, or there was no leader. */
+/** HTTP statuses that guarantee the request was not applied: too many requests (429) and no leader (503). */
 const REFUSED_STATUSES: readonly number[] = [429, 503];
 const TIMEOUT_STATUS = 504;
 
@@ -92,8 +92,8 @@ export class HttpKeyValue implements KeyValue {
       }
       if (response.status !== 412) throw this.#unexpected("PUT", key, response);
       const revision = response.etag === undefined ? 0 : this.#revisionOf("PUT", key, response);
-      // The condition contains the revision and the id of the cluster. If the revision was right, the write
-      // was refused only because the id was missing or old. The loop then tries again with the new id.
+      // The precondition consists of the revision and the cluster id. If the revision matched, the cluster id
+      // must have been missing or stale, so retry with the new id.
       if (revision !== expectedRevision || tagEnd === this.#tagEnd) return { done: false, revision };
     }
   }

@@ -92,8 +92,8 @@ export function writtenRevision({ answer }: Interval): number | undefined {
 }
 
 /**
- * An interval whose operation shows a revision. `from` and `to` start with the values of `interval`.
- * `disorderOf()` then moves them closer together, because the order of the revisions is known.
+ * The interval of an operation with a known revision. `from` and `to` start as the bounds of `interval`.
+ * `disorderOf()` then narrows them using the revision order.
  */
 interface Shown {
   readonly interval: Interval;

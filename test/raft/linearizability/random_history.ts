@@ -7,9 +7,9 @@ export interface Shape {
   readonly operations: number;
   readonly clients: number;
   readonly keys: number;
-  /** The share of calls with an unknown outcome, from 0 to 1. */
+  /** The fraction of calls with an unknown outcome, from 0 to 1. */
   readonly unknown: number;
-  /** The share of calls that are refused, from 0 to 1. */
+  /** The fraction of calls that are refused, from 0 to 1. */
   readonly refused: number;
 }
 
@@ -23,7 +23,7 @@ interface Pending {
 }
 
 /**
- * The probability that a step applies a late call. The client of this call already got an unknown outcome.
+ * The probability that a step applies a delayed call whose client has already recorded an unknown outcome.
  */
 const LATE_CHANCE = 0.02;
 /** The probability that a step takes no time, so that calls and returns can have the same time. */

@@ -54,7 +54,7 @@ export function after(register: Register, { call, answer }: Step): Register | un
   }
 }
 
-/** Returns the register after an operation that only reads. */
+/** Returns the register after a read-only operation. */
 function observed(register: Register, answer: Answer | undefined): Register | undefined {
   switch (answer?.kind) {
     case "not-found":
@@ -70,8 +70,8 @@ function observed(register: Register, answer: Answer | undefined): Register | un
 }
 
 /**
- * Returns the register after an answer that shows the revision of the key. The revision 0 means that the key
- * does not exist.
+ * Returns the register updated with an observed `revision`, or undefined if the two are inconsistent.
+ * Revision 0 means that the key does not exist.
  */
 function withRevision(register: Register, revision: number): Register | undefined {
   const { value, revision: known, exact } = register;

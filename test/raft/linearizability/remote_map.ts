@@ -12,11 +12,11 @@ import type { Answer, Call } from "./operation.ts";
 export interface Faults {
   /** The maximum delay of a request, and also of an answer. */
   readonly delayMs: number;
-  /** The share of calls that get no answer, from 0 to 1. */
+  /** The fraction of calls that get no answer, from 0 to 1. */
   readonly lost: number;
-  /** The share of calls that are refused, from 0 to 1. */
+  /** The fraction of calls that are refused, from 0 to 1. */
   readonly refused: number;
-  /** Reads return the value that the key had this long ago. 0 means that they return the current value. */
+  /** How stale reads are, in ms. With 0, reads return the current value. */
   readonly staleMs: number;
   /** If this is 3, every third write is applied again later. 0 means that no write is repeated. */
   readonly repeatsEvery: number;

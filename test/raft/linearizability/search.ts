@@ -31,7 +31,7 @@ export interface Found {
 }
 
 interface Frame {
-  /** How many operations the search had put in order when it reached this state. */
+  /** How many operations the search had linearized when it reached this state. */
   readonly taken: number;
   readonly register: Register;
   options: readonly number[];
@@ -70,7 +70,7 @@ export function search(unsorted: readonly Interval[], statesMax: number): Found 
 }
 
 /**
- * Goes back to the last state with an untried option, and takes that option. Returns the register after it,
+ * Backtracks to the last state with an untried option, and takes that option. Returns the resulting register,
  * or undefined if no option is left.
  */
 function nextBranch(list: Entries, frames: Frame[]): Register | undefined {
@@ -115,7 +115,7 @@ function takeWhatChangesNothing(list: Entries, before: Register): Register {
       if (next === undefined || !isSame(next, register)) continue;
       register = next;
       list.take(index);
-      // With this operation placed in the order, further operations may be able to follow.
+      // Taking this operation may have unblocked others.
       again = true;
     }
   }

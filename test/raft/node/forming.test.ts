@@ -7,7 +7,7 @@ function reasonAt(node: SimRaftNode): string {
 }
 
 describe("forming a cluster", () => {
-  test("if nodes list each other, they elect one leader and share one replicated map", async () => {
+  test("nodes that have each other in their node lists elect one leader and share one replicated map", async () => {
     const sim = new SimRaft(1);
     const [a, b, c] = await sim.listed(["a", "b", "c"]) as [SimRaftNode, SimRaftNode, SimRaftNode];
     await sim.led();
@@ -100,7 +100,7 @@ describe("node lists that differ", () => {
     });
   }
 
-  test("a node joins an existing cluster even if its list contains further nodes", async () => {
+  test("a node joins an existing cluster even if its node list includes non-members", async () => {
     const sim = new SimRaft(6);
     await sim.node("a", { nodes: ["b"] });
     await sim.node("b", { nodes: ["a"] });

@@ -17,11 +17,11 @@ function endedAt(looks: readonly number[]): number | undefined {
 }
 
 describe("LeaseKeeper", () => {
-  test("a lease expires when its time has passed without a renewal", () => {
+  test("a lease expires if it is not renewed within its TTL", () => {
     expect(endedAt(Array.from({ length: 60 }, (_, at) => at * 100))).toBe(3_000);
   });
 
-  test("a lease gets its full time again after the leader was suspended", () => {
+  test("a lease's TTL restarts when a suspended leader resumes", () => {
     const looks = Array.from({ length: 60 }, (_, at) => 20_000 + at * 100);
     expect(endedAt([0, 100, 200, ...looks])).toBe(23_000);
   });

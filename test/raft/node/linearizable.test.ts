@@ -17,7 +17,7 @@ import { fateByCode, History } from "../linearizability/history.ts";
 
 const SEEDS: number = scale(1, 60);
 const TROUBLE_MS = 20_000;
-/** Time limit for calls, because a call to a killed node never ends by itself. */
+/** Time limit for calls, because a call to a killed node never settles. */
 const PATIENCE_MS = 4_000;
 const CALL_MS = 2_000;
 const REFUSALS = ["no-leader", "not-running", "backpressure"];
@@ -46,7 +46,7 @@ function storeOf(sim: SimRaft, node: SimRaftNode): KeyValue {
   };
 }
 
-/** Causes one random fault and ends it. Returns its name. */
+/** Injects one random fault, heals it, and returns the fault's name. */
 async function harm(sim: SimRaft, nodes: readonly SimRaftNode[], random: Random): Promise<string> {
   const node = nodes[randomBelow(random, nodes.length)] as SimRaftNode;
   const lastingMs = 100 + random.float() * 2_500;

@@ -92,7 +92,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("calls of the replicated map reject invalid options", async () => {
+  test("the replicated map's methods reject invalid options", async () => {
     const [sim, a] = await three(35);
     for (const timeoutMs of [0, -1, NaN, 2 ** 31]) {
       expect(await sim.settle(codeOf(a.map.set("k", "v", { timeoutMs })))).toBe("invalid-option");
@@ -251,7 +251,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("writes reach the leader without being proposed again, even if they do not all fit into the queue of the link at once", async () => {
+  test("writes reach the leader without being proposed again, even if they do not all fit into the link's queue at once", async () => {
     const faults = { latencyMs: 1, bytesPerSecond: 100_000_000 };
     const sim = new SimRaft(47, { features: ["lossless"], faults });
     const nodes = await sim.listed(["a", "b", "c"]);
@@ -262,7 +262,7 @@ describe("the replicated map", () => {
     await sim.settle(
       Promise.all(Array.from({ length: 10 }, () => writer.map.set("k", new Uint8Array(900_000)))),
     );
-    // If the proposal had been lost, the node would have repeated it only after 500 ms.
+    // If the proposal had been lost, the node would have retried it only after 500 ms.
     expect(sim.clock.now() - from).toBeLessThan(500);
     expect(leader.raft.view().commitIndex).toBe(before + 10);
     await sim.stop();
@@ -309,7 +309,7 @@ describe("the replicated map", () => {
 });
 
 describe("leases", () => {
-  test("a lease has one holder at a time and expires without renewal, and each new holder gets a larger token", async () => {
+  test("a lease has one holder at a time and expires unless renewed, and each new holder gets a higher fencing token", async () => {
     const [sim, a, b] = await three(41);
     const first = await sim.settle(a.map.acquireLease("job", { ttlMs: 2_000 }));
     expect(await sim.settle(b.map.acquireLease("job", { ttlMs: 2_000 }))).toBeUndefined();
@@ -327,7 +327,7 @@ describe("leases", () => {
     await sim.stop();
   });
 
-  test("a leader proposes the end of a lease only once, even if the other nodes answer slowly", async () => {
+  test("a leader proposes a lease's expiry only once, even if the other nodes answer slowly", async () => {
     const sim = new SimRaft(49, { faults: { latencyMs: 200 } });
     await sim.listed(["a", "b", "c"]);
     const leader = await sim.led();
@@ -365,7 +365,7 @@ describe("leases", () => {
     await sim.stop();
   });
 
-  test("after a change of the leader, a lease gets its full time again", async () => {
+  test("a lease's TTL restarts after a leader change", async () => {
     const [sim, a, b, c] = await three(42, { disk: true });
     const leader = await sim.led();
     const [holder, other] = [a, b, c].filter((node) => node !== leader) as [SimRaftNode, SimRaftNode];

@@ -76,7 +76,7 @@ describe("members", () => {
     }
   });
 
-  test("every node reports each member's right to vote, status and incarnation", async () => {
+  test("every node reports each member's status, incarnation and whether it is a voter", async () => {
     const sim = new SimRaft(28);
     const [a, b, c] = await sim.listed(["a", "b", "c"]) as [SimRaftNode, SimRaftNode, SimRaftNode];
     await sim.led();

@@ -109,7 +109,7 @@ describe("nodes without a disk", () => {
     await b.start();
     await sim.led();
     await acquire(b, "second");
-    // The tokens of a re-formed cluster start at the current time in ms. The virtual time stands still unless
+    // A re-formed cluster's fencing tokens start at the current time in ms. Virtual time stands still unless
     // the test advances it.
     await sim.clock.advance(1);
     for (const node of nodes) await node.kill();
@@ -184,7 +184,7 @@ describe("nodes with a disk", () => {
     await sim.stop();
   });
 
-  test("a node whose disk is full takes no part in Raft until there is room again, and the others continue", async () => {
+  test("a node whose disk is full takes no part in Raft until space is freed, and the other nodes continue", async () => {
     const sim = new SimRaft(19);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true });
     const leader = await sim.led();
@@ -212,7 +212,7 @@ describe("nodes with a disk", () => {
       ["its storage failed: the disk is broken", "null"],
       null,
     ]);
-    // The node has applied its log again, but does not report the old changes again.
+    // The node has replayed its log without re-emitting the old changes.
     expect(changes).toEqual(["3 w", "4 x"]);
     await sim.stop();
   });

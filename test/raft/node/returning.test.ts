@@ -213,7 +213,7 @@ describe("a node that returns", () => {
 });
 
 describe("disks that were copied", () => {
-  test("nodes with copies of one empty disk draw different raftIds and form a cluster", async () => {
+  test("nodes with copies of one empty disk generate different raftIds and form a cluster", async () => {
     const sim = new SimRaft(60);
     const random = seededRandom(60);
     for (const nodeId of ["a", "b", "c"]) {

@@ -9,7 +9,7 @@ import { survive } from "./two_disturbed.ts";
 
 type Two = [SimRaftNode, SimRaftNode];
 
-/** Starts the nodes a and b with a witness in Redis. Resolves when the witness has its vote. */
+/** Starts the nodes a and b with a witness in Redis. Resolves when the witness is a voter. */
 async function recorded(
   seed: number,
   options: SimRaftOptions = {},
@@ -136,7 +136,7 @@ describe("a witness in Redis", () => {
   });
 });
 
-/** Causes or ends one random fault. */
+/** Injects or heals one random fault. */
 async function disturb(sim: SimRaft, redis: SimRedis, nodes: Two, random: Random): Promise<void> {
   const node = nodes[randomBelow(random, 2)] as SimRaftNode;
   switch (randomBelow(random, 9)) {

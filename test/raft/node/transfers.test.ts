@@ -11,7 +11,7 @@ type Part = RaftFrame & { kind: "part" };
 /** One end of a session. It records the frames that are sent. */
 class FakeSession {
   readonly sent: RaftFrame[] = [];
-  /** The result of `send()` for the lane `STREAMS`. */
+  /** The value that `send()` returns on the `STREAMS` lane. */
   result: SendResult = "sent";
 
   get session(): Session {

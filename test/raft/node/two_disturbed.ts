@@ -7,7 +7,7 @@ export interface Disturbed {
   readonly sim: SimRaft;
   /** The two nodes that hold the state. */
   readonly nodes: readonly SimRaftNode[];
-  /** Causes or ends one random fault. */
+  /** Injects or heals one random fault. */
   disturb(random: Random): Promise<void>;
   /** Ends all faults except those of the network between the nodes. */
   calm(): Promise<void>;

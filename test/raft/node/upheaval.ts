@@ -1,7 +1,7 @@
 /**
- * Random faults in a cluster of whole nodes, in virtual time. Nodes are killed, wiped, disconnected and
- * paused. Some restart with an old or a full disk, and sometimes several leave together. Meanwhile, each
- * node writes, and the guarantees of Raft are checked.
+ * Injects random faults into a cluster of complete nodes, in virtual time. Nodes are killed, wiped,
+ * disconnected and paused. Some restart with an old or a full disk, and sometimes several leave together.
+ * Meanwhile, each node writes, and the guarantees of Raft are checked.
  */
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
 import { sleep } from "../../../src/lib/clock.ts";
@@ -25,8 +25,8 @@ export interface Upheaval {
    */
   readonly counted: boolean;
   /**
-   * Whether any number of storages may be lost at once. If false, only a minority is lost, and only while the
-   * cluster is healthy.
+   * Whether any number of nodes may lose their storage at once. If false, only a minority may, and only while
+   * the cluster is healthy.
    */
   readonly reckless: boolean;
   /** Number of random faults. */
@@ -55,7 +55,7 @@ export async function upheave(plan: Upheaval): Promise<Outcome> {
 /** Writes increasing numbers to one key through one node. */
 interface Writer {
   readonly node: SimRaftNode;
-  /** The highest number whose write was acknowledged. It must not be lost. */
+  /** The highest acknowledged value. This write must not be lost. */
   acknowledged: number;
   attempted: number;
 }
@@ -165,7 +165,7 @@ class Run {
       await pause(random.float() * THINK_MS);
       if (!node.runs) continue;
       const startedAt = clock.now();
-      // Limits the time of the call, because a call to a killed node never ends by itself.
+      // The call needs its own timeout, because a call to a killed node never settles.
       const patience = pause(WRITE_MS + 500).then(() => undefined);
       if (random.float() < 0.1) {
         const lease = node.map.acquireLease(`${node.nodeId} ${startedAt}`, {
@@ -280,7 +280,7 @@ class Run {
       this.#nodes.some(({ raft }) => raft.isLeader);
   }
 
-  /** Causes one random fault. */
+  /** Injects one random fault. */
   async #harm(): Promise<void> {
     const random = this.#random, { reckless } = this.#plan, { hub, clock } = this.#sim;
     const ids = this.#nodes.map(({ nodeId }) => nodeId);
@@ -347,7 +347,7 @@ class Run {
     for (const { keeper } of nodes) keeper.broken = false;
   }
 
-  /** Stops nodes in an orderly way, at almost the same time, and starts them again. */
+  /** Stops nodes gracefully, at almost the same time, and restarts them. */
   async #leave(nodes: readonly SimRaftNode[], lastingMs: number): Promise<void> {
     const { clock } = this.#sim;
     const leaving = nodes.map(async ({ raft }) => {

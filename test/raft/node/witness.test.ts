@@ -12,7 +12,7 @@ import { survive } from "./two_disturbed.ts";
 type Three = [SimRaftNode, SimRaftNode, SimRaftNode];
 
 /**
- * Starts the nodes a and b with the witness w. Resolves when there is a leader and the witness has its vote.
+ * Starts the nodes a and b with the witness w. Resolves when there is a leader and the witness is a voter.
  */
 async function witnessed(
   seed: number,
@@ -221,7 +221,7 @@ describe("a witness process", () => {
     await sim.stop();
   });
 
-  test("a witness process ignores the news of its removal (`retire` frames) and keeps its vote", async () => {
+  test("a witness process ignores removal notices (`retire` frames) and keeps its vote", async () => {
     const { sim, nodes: [a, b, w] } = await witnessed(41, { disk: true });
     const leader = await sim.led();
     const other = leader === a ? b : a;
@@ -275,7 +275,7 @@ describe("two witness processes", () => {
   });
 });
 
-/** Causes or ends one random fault. */
+/** Injects or heals one random fault. */
 async function disturb(sim: SimRaft, [a, b, w]: Three, random: Random): Promise<void> {
   const node = random.float() < 0.5 ? a : b;
   switch (randomBelow(random, 8)) {

@@ -13,7 +13,7 @@ import { SimRedis } from "../../support/sim_redis.ts";
 type Two = [SimRaftNode, SimRaftNode];
 const LED_AGAIN_MS = 20_000;
 
-/** Starts the nodes a and b with a witness. Also returns the options for a further node. */
+/** Starts the nodes a and b with a witness. Also returns the options for starting another node. */
 async function witnessed(
   kind: string,
   seed: number,

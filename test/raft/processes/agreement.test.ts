@@ -12,7 +12,7 @@ const view = (nodeId: string, leaderId: string | null, term: number, commitIndex
 });
 
 describe("agreedLeader()", () => {
-  test("agreedLeader() returns the leader that a majority names in the same term", () => {
+  test("agreedLeader() returns the leader that a majority reports in the same term", () => {
     expect(agreedLeader([view("a", "b", 3), view("b", "b", 3), undefined], 3)).toEqual({
       leaderId: "b",
       term: 3,
@@ -20,7 +20,7 @@ describe("agreedLeader()", () => {
     });
   });
 
-  test("agreedLeader() ignores a leader that no majority names", () => {
+  test("agreedLeader() ignores a leader that is not recognized by a majority", () => {
     expect(agreedLeader([view("a", null, 3), view("b", "b", 3), undefined], 3)).toBeUndefined();
     expect(agreedLeader([view("a", "a", 3), view("b", "a", 3), undefined, undefined], 4)).toBeUndefined();
   });
@@ -29,7 +29,7 @@ describe("agreedLeader()", () => {
     expect(agreedLeader([view("a", "c", 3), view("b", "c", 3), undefined], 3)).toBeUndefined();
   });
 
-  test("agreedLeader() does not count nodes that name the leader of another term", () => {
+  test("agreedLeader() does not count nodes that report the same leader in a different term", () => {
     expect(agreedLeader([view("a", "b", 2), view("b", "b", 3), view("c", "b", 2)], 3)).toBeUndefined();
   });
 

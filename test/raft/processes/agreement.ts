@@ -6,14 +6,14 @@ type RaftView = Pick<ClusterView, "nodeId" | "role" | "leaderId" | "term" | "com
 export interface Leadership {
   readonly leaderId: string;
   readonly term: number;
-  /** The nodes that name this leader, including the leader itself. */
+  /** The nodes that recognize this leader, including the leader itself. */
   readonly agreeing: readonly string[];
 }
 
 /**
  * Returns the leader that a majority agrees on, or undefined if there is none. The leader must consider
- * itself the leader, and more than half of `size` nodes must name it as the leader of the same term. `views`
- * contains undefined for each node that does not answer.
+ * itself the leader, and more than half of `size` nodes must report it as the leader of the same term.
+ * `views` contains undefined for each node that does not answer.
  */
 export function agreedLeader(
   views: readonly (RaftView | undefined)[],

@@ -1,4 +1,6 @@
-/** Kills the leader of real processes under load, again and again, and restarts it with its disk. */
+/**
+ * Repeatedly kills the leader of a multi-process cluster under load, and restarts it with its disk intact.
+ */
 import { describe, expect, test } from "bun:test";
 import { systemClock } from "../../../src/lib/clock.ts";
 import { report } from "../../support/measure.ts";

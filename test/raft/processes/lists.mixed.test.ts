@@ -9,7 +9,7 @@ import { StateNode } from "./state_fleet.ts";
 const PATIENCE_MS = 90_000;
 const START_MS = 30_000;
 
-/** The nodes in the list of each node, by nodeId. */
+/** Each node's configured node list, keyed by nodeId. */
 type Lists = Readonly<Record<string, readonly string[]>>;
 
 async function started(lists: Lists): Promise<StateNode[]> {

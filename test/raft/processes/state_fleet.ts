@@ -47,8 +47,8 @@ export class StateNode {
   }
 
   /**
-   * True from `start()` to `kill()`, even if the process has ended by itself, so that tests notice a node
-   * that crashed.
+   * True from `start()` to `kill()`, even if the process has exited, so that tests notice a node that
+   * crashed.
    */
   get running(): boolean {
     return this.#child !== undefined;
@@ -59,7 +59,7 @@ export class StateNode {
     return this.#child?.output ?? "";
   }
 
-  /** Starts or restarts the node. Resolves when it listens. */
+  /** Starts or restarts the node. Resolves when it is listening. */
   async start(): Promise<void> {
     if (this.#child !== undefined) throw new Error(`${this.nodeId} is already running`);
     const { nodeId, port, dataDir, flags } = this.#spec;
@@ -93,7 +93,7 @@ export class StateNode {
     rmSync(dataDir, { recursive: true, force: true });
   }
 
-  /** The answer of `/api/cluster`; undefined if the node does not answer. */
+  /** Fetches `/api/cluster`. Returns undefined if the request fails. */
   async view(): Promise<ClusterView | undefined> {
     if (!this.running) return undefined;
     try {
@@ -125,7 +125,7 @@ export class StateFleet implements AsyncDisposable {
 
   /**
    * Starts one node for each of `runtimes`. The nodes are named a, b, c and so on, and each lists all others.
-   * Resolves when all listen.
+   * Resolves when all are listening.
    */
   static async start(
     runtimes: readonly Runtime[],
@@ -178,8 +178,8 @@ export class StateFleet implements AsyncDisposable {
   }
 
   /**
-   * Waits until every node answers, names the same leader and has the same commit index. No client may write
-   * while this method waits.
+   * Waits until every node answers, reports the same leader and has the same commit index. No client may
+   * write while this method waits.
    */
   async settled(): Promise<void> {
     await this.until("all nodes are settled", async () => isSettled(await this.views()));

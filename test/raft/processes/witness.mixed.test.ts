@@ -88,7 +88,7 @@ async function fleet(runtimes: Readonly<Record<string, Runtime>>): Promise<Map<s
 
 describe.each([...share(RUNTIMES, 0, 3)])("two nodes with a witness process on %s", (runtime) => {
   test(
-    "when the leader is killed, the other node continues, even if the witness was restarted before",
+    "when the leader is killed, the other node takes over, even after a witness restart",
     async () => {
       const others = RUNTIMES.filter((other) => other !== runtime) as [Runtime, Runtime];
       const found = await fleet({ a: others[0], b: others[1], w: runtime });

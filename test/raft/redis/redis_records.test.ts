@@ -9,13 +9,13 @@ import { until } from "../../support/until.ts";
 const CLUSTER = "00000000000000aa";
 const START_MS = 60_000;
 
-/** Opens the records. `warnings` receives the logged warnings. */
+/** Opens the witness records in the Redis at `url`. `warnings` collects the logged warnings. */
 function recordsAt(url: string, name = "test", warnings: string[] = []): RedisRecords {
   const logger = { ...silentLogger, warn: (message: string) => void warnings.push(message) };
   return new RedisRecords({ url, clusterName: name, clock: systemClock, logger });
 }
 
-/** Repeats `ask` until Redis answers, and returns the answer. */
+/** Retries `ask` until Redis answers, and returns the answer. */
 async function insist<Value>(ask: () => Promise<Value>): Promise<Value> {
   const found: Value[] = [];
   await until("Redis answers", async () => {
@@ -45,7 +45,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
   };
 
   test(
-    "a witness record in Redis is created once, and changed only by a caller that knows its content",
+    "a witness record in Redis is created once, and changed only by compare-and-swap",
     async () => {
       const records = recordsAt(redis.url);
       expect(await insist(() => records.create(CLUSTER, 1, "1 0 0 0"))).toBe(true);

@@ -116,7 +116,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
     return answer;
   };
 
-  /** Waits until writes change the record of the witness. This shows that the witness is now a member. */
+  /** Waits until writes change the witness record. This shows that the witness is now a member. */
   const followed = async (pair: Pair): Promise<void> => {
     const values = async (): Promise<string> => {
       const keys = await ask(["KEYS", "flotilla:*"]) as string[];
@@ -132,7 +132,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
   };
 
   /**
-   * Waits until the witness has a vote. To find out, disconnects the nodes repeatedly until one of them
+   * Waits until the witness is a voter. Detects this by partitioning the nodes repeatedly until one of them
    * accepts writes alone.
    */
   const witnessed = async (pair: Pair): Promise<void> => {

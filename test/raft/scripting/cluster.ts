@@ -221,7 +221,7 @@ class ScriptCluster {
     this.#quiet = before;
   }
 
-  /** Lets the members `ids` do their work and delivers messages, until these members have no work left. */
+  /** Processes `Ready`s and delivers messages until the members in `ids` are idle. */
   #stabilize(ids: readonly number[]): void {
     for (let busy = true; busy;) {
       busy = false;

@@ -16,7 +16,7 @@ export interface Argument {
 }
 
 export interface Directive {
-  /** The number of the directive's first line, counted from 1. */
+  /** The 1-based line number at which the directive starts. */
   readonly line: number;
   readonly text: string;
   readonly command: Command;

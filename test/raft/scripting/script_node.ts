@@ -1,6 +1,6 @@
 /**
- * A member in a script: a core with its log in memory, and a state machine whose state is the data of all
- * applied entries, joined in order.
+ * A member in a script: a core with its log in memory, and a state machine that concatenates the data of all
+ * applied entries.
  */
 import { EMPTY_CONF_STATE } from "../../../src/raft/core/configuration.ts";
 import { MemoryStorage } from "../../../src/raft/core/memory_storage.ts";

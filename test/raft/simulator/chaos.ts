@@ -1,4 +1,4 @@
-/** Causes faults and sends requests at the same time. */
+/** Injects faults into the simulation while sending requests to its members. */
 import { randomBelow } from "../../../src/lib/random.ts";
 import { isJoint } from "../../../src/raft/core/configuration.ts";
 import { voterIds } from "../../../src/raft/core/quorum.ts";
@@ -16,7 +16,7 @@ const PAUSE_MEAN_MS = 150;
  */
 const HANDOVER_READS_MEAN_MS = 40;
 
-/** Causes the faults and requests of the plan until the time `until`. */
+/** Injects the plan's faults and sends its requests until the time `until`. */
 export function startChaos(world: World, until: number): void {
   const { plan } = world;
   const every = (meanMs: number, act: () => void): void => {
@@ -39,8 +39,8 @@ export function startChaos(world: World, until: number): void {
 }
 
 /**
- * Causes a fault on `machine` with the probability `bias` of the plan. Called after a vote, a change of role
- * or a configuration change, because bugs are most likely at these moments.
+ * Injects a fault on `machine` with probability `plan.bias`. Called after a vote, a change of role or a
+ * configuration change, because bugs are most likely at these moments.
  */
 export function atTurningPoint(world: World, machine: Machine): void {
   if (world.chance(world.plan.bias)) inflict(world, world.pick(world.plan.faults), machine);
@@ -147,7 +147,7 @@ export function freshData(world: World): Uint8Array {
   return new TextEncoder().encode(`${world.nextNumber()} `.padEnd(bytes, "."));
 }
 
-/** Starts a read at `machine`. Returns the number that identifies the read, or 0 if the core refused it. */
+/** Starts a read at `machine`. Returns the read's id, or 0 if the core refused the read. */
 export function beginRead(world: World, machine: Machine): number {
   const context = world.nextNumber();
   world.checker.readBegins(context);

@@ -1,4 +1,4 @@
-/** Checks the rules of Raft after every step of the simulation. */
+/** Checks Raft's invariants after every step of the simulation. */
 import type { RaftId, ReadState, Role } from "../../../src/raft/core/types.ts";
 import { fail } from "./failure.ts";
 import type { History } from "./history.ts";
@@ -6,7 +6,7 @@ import { Logs } from "./logs.ts";
 import type { Machine } from "./machine.ts";
 import { Promises } from "./promises.ts";
 
-/** What the last check of a member has found. */
+/** A member's state at its previous check. */
 interface Seen {
   run: number;
   term: number;
@@ -43,7 +43,7 @@ export class Checker {
     this.promises = new Promises(history);
   }
 
-  /** Checks a member after it has done something. Returns whether its role or term has changed. */
+  /** Checks a member after a step. Returns whether its role or term has changed. */
   observe(machine: Machine): boolean {
     const { raw, raftId, run } = machine;
     if (raw === undefined) return false;

@@ -1,4 +1,4 @@
-/** Thrown when a rule of Raft is broken. */
+/** Thrown when a Raft invariant is violated. */
 export class SimulationFailure extends Error {}
 
 export function fail(rule: string, detail: string): never {

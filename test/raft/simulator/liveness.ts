@@ -97,7 +97,7 @@ export function checkLiveness(world: World): boolean {
   );
 }
 
-/** Returns the number at the start of `data`, which `freshData()` has written, or 0 if there is none. */
+/** Returns the numeric prefix that `freshData()` put in `data`, or 0 if there is none. */
 function leadingNumber(data: Uint8Array): number {
   return Number.parseInt(new TextDecoder().decode(data), 10) || 0;
 }

@@ -1,4 +1,4 @@
-/** Checks the rules for the logs of members. */
+/** Checks the invariants of the members' logs. */
 import { confStateOf } from "../../../src/raft/core/configuration.ts";
 import type { Ready } from "../../../src/raft/core/ready.ts";
 import type { Entry, RaftId } from "../../../src/raft/core/types.ts";

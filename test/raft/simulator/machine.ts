@@ -21,7 +21,9 @@ export class Machine {
   disk: SimDisk = new SimDisk();
   /** The running member, or undefined while the machine is down. */
   raw: RawNode | undefined;
-  /** The number of the current run. Events that were scheduled in an earlier run are ignored. */
+  /**
+   * Identifies the machine's current run, from boot to crash. Events scheduled in an earlier run are ignored.
+   */
   run = 0;
   /** The speed of the machine's clock relative to simulated time. */
   rate = 1;
@@ -38,7 +40,7 @@ export class Machine {
    * in memory.
    */
   asked: ConfChange | undefined;
-  /** Whether the machine stays broken and never restarts. */
+  /** Whether the machine has failed permanently. */
   dead = false;
 
   constructor(index: number, raftId: RaftId) {

@@ -1,12 +1,12 @@
 /**
  * Simulated links between machines. A link can be cut in one or both directions. It can also be blocked, so
- * that its messages arrive late. Messages can also be delayed, lost or repeated one by one.
+ * that its messages arrive late. Individual messages can be delayed, lost or duplicated.
  */
 import { type Random, randomBelow } from "../../../src/lib/random.ts";
 import type { Message } from "../../../src/raft/core/types.ts";
 import type { Plan } from "./plan.ts";
 
-/** How many old messages are stored, so that they can be delivered again. */
+/** The maximum number of old messages kept for redelivery. */
 const REMEMBERED_MAX = 256;
 
 export class Network {
@@ -45,10 +45,7 @@ export class Network {
     return (this.#cutUntil[from * this.#size + to] ?? 0) > now;
   }
 
-  /**
-   * Returns an old message that must be delivered again now. Usually there is none, and the result is
-   * undefined.
-   */
+  /** Occasionally returns an old message to redeliver. Otherwise returns undefined. */
   replayed(): { readonly message: Message; readonly from: number; readonly to: number } | undefined {
     if (this.#replay === 0 || this.#random.float() >= this.#replay) return undefined;
     return this.#remembered[randomBelow(this.#random, this.#remembered.length)];

@@ -28,10 +28,11 @@ export interface Plan {
   readonly faultEveryMs: number;
   readonly faults: readonly Fault[];
   /**
-   * The probability that a vote, a change of role or a configuration change causes a fault on its machine.
+   * The probability of injecting a fault on a machine right after a vote, a role change or a configuration
+   * change.
    */
   readonly bias: number;
-  /** Whether the speed of the machines' clocks changes. */
+  /** Whether the machines' clock rates vary. */
   readonly clocks: boolean;
   /** The mean time between the operator's configuration changes, in ms. 0 means that there are none. */
   readonly changeEveryMs: number;

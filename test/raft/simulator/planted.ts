@@ -14,7 +14,7 @@ export interface PlantedBug {
   /** The correct code. It must occur exactly once in the file. */
   readonly right: string;
   readonly wrong: string;
-  /** Matches the names of the rules that the bug may break. */
+  /** Matches the names of the invariants that the bug may violate. */
   readonly breaks: RegExp;
   /**
    * A seed that found the bug quickly. The test tries this seed first. If a change of the core or the
@@ -106,7 +106,9 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   },
 ];
 
-/** Loads a copy of the core that contains the bug. Throws if the correct code does not occur exactly once. */
+/**
+ * Loads a copy of the core that contains the bug. Throws if the code to replace does not occur exactly once.
+ */
 export async function plant({ name, file, right, wrong }: PlantedBug): Promise<Core> {
   const folder = mkdtempSync(join(tmpdir(), "flotilla-planted-"));
   try {

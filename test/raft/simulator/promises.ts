@@ -1,4 +1,4 @@
-/** Checks that a member sends and applies only what it would still know after a crash at that moment. */
+/** Checks that a member's state is durable before the member sends or applies anything that depends on it. */
 import type { Message, RaftId } from "../../../src/raft/core/types.ts";
 import { fail } from "./failure.ts";
 import type { History } from "./history.ts";

@@ -13,7 +13,7 @@ export interface Outcome {
   readonly committed: number;
   /** Whether the cluster recovered after the faults. This is false if no quorum could be repaired. */
   readonly recovered: boolean;
-  /** The broken rule or the error that was thrown, or undefined if there was none. */
+  /** The invariant violation or thrown error. Undefined if the simulation passed. */
   readonly failure: string | undefined;
 }
 

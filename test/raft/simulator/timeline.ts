@@ -1,6 +1,5 @@
 /**
- * Simulated time and randomness. Events run in the order of their time, and everything depends only on one
- * seed.
+ * Simulated time and randomness. Events run in chronological order, and one seed determines the whole run.
  */
 import { Heap } from "../../../src/lib/heap.ts";
 import { type Random, randomBelow } from "../../../src/lib/random.ts";
@@ -14,7 +13,7 @@ interface Event {
 export class Timeline {
   readonly random: Random;
   readonly #queue = new Heap<Event>((a, b) => a.at < b.at || (a.at === b.at && a.order < b.order));
-  /** The milliseconds since the start. */
+  /** The simulated time since the start, in ms. */
   now = 0;
   /** The number of events that have run. */
   steps = 0;

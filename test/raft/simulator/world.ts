@@ -77,12 +77,12 @@ export class World extends Timeline {
     }
   }
 
-  /** Reports an event. `line` is called only if the simulation has a trace. */
+  /** Adds an event to the trace. `line` is called only if tracing is enabled. */
   trace(line: () => string): void {
     this.#trace?.(`${this.now.toFixed(1).padStart(9)} ${line()}`);
   }
 
-  /** Returns the machine whose current member has this id. */
+  /** Returns the machine that currently hosts the member `raftId`. */
   machineOf(raftId: RaftId): Machine | undefined {
     return this.#byRaftId.get(raftId);
   }
@@ -159,7 +159,7 @@ export class World extends Timeline {
     });
   }
 
-  /** Makes `machine` do all work that is due. */
+  /** Processes the pending `Ready`s of `machine`. */
   settle(machine: Machine): void {
     const { raw } = machine;
     if (raw === undefined) return;

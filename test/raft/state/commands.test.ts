@@ -169,7 +169,7 @@ describe("entries that are not commands", () => {
     expect(replica.equals(before)).toBe(true);
   });
 
-  test("an empty entry, which Raft writes by itself, has no result", () => {
+  test("an empty entry (Raft's own no-op) has no result", () => {
     const replica = new Replica();
     expect(replica.take(new Uint8Array())).toEqual(NOTHING);
   });

@@ -79,7 +79,7 @@ describe("the map", () => {
     expect(replica.state.revision).toBe(0);
   });
 
-  test("after its only key was deleted, a map is empty, but still counts as a map that has had user data", () => {
+  test("deleting the only key empties the map, but `hasUserData` stays true", () => {
     const replica = new Replica();
     replica.set("a", "1");
     replica.result({ kind: "delete", key: "a" });
@@ -138,7 +138,7 @@ describe("limits of the map", () => {
     expect(refused).toEqual({ kind: "too-large", what: "value", size: 1_048_577, max: 1_048_576 });
   });
 
-  test("a write is refused and changes nothing if it would exceed the limit of the whole state", () => {
+  test("a write is refused and changes nothing if it would exceed the state's total size limit", () => {
     const replica = new Replica();
     const value = new Uint8Array(VALUE_BYTES_MAX);
     for (let key = 0; key < 15; key++) expect(replica.set(`key-${key}`, value)?.kind).toBe("done");
@@ -194,7 +194,7 @@ describe("listing keys", () => {
     expect(replica.state.keys("", "", 0)).toEqual([]);
   });
 
-  test("keys stay in order during thousands of random changes", () => {
+  test("keys stay sorted during thousands of random changes", () => {
     const random = seededRandom(41);
     const replica = new Replica();
     const model = new Set<string>();

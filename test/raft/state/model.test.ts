@@ -59,10 +59,7 @@ class Model {
 
 const KEYS = 8;
 
-/**
- * Returns a random command. There are only a few keys, names and tokens, so that commands often affect each
- * other.
- */
+/** Returns a random command. There are only a few keys, names and tokens, so that commands often conflict. */
 function randomCommand(random: Random, model: Model): Command {
   const pick = (count: number): number => randomBelow(random, count);
   const key = `key-${pick(KEYS)}`, name = `lease-${pick(3)}`;
@@ -85,8 +82,8 @@ function randomCommand(random: Random, model: Model): Command {
 }
 
 /**
- * What a node stores about its session: the commands that have no answer yet, and copies of the answered
- * commands. The test applies some of these copies later, like messages that arrive late.
+ * A node's session state: its pending commands, and copies of its answered commands. The test replays some of
+ * the copies to simulate delayed duplicates.
  */
 class Proposer {
   readonly waiting = new Map<
@@ -151,8 +148,8 @@ describe("the replicated state", () => {
         } else if (chance < 0.15) {
           const [first] = proposer.waiting.values();
           const bytes = mutated(first?.bytes ?? utf8("?"), [1 + randomBelow(random, 1e6)]);
-          // Applies the bytes only if they cannot be decoded. Otherwise they would be another command, which
-          // the model would have to apply too.
+          // Apply only undecodable bytes. Decodable ones would be a valid command, which the model would have
+          // to apply too.
           if (bytes.byteLength > 0 && new Replica().take(bytes).envelope === undefined) both(bytes);
         } else if (chance < 0.55 && proposer.waiting.size > 0) {
           const sequences = [...proposer.waiting.keys()];

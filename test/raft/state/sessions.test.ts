@@ -81,7 +81,7 @@ describe("sessions", () => {
     expect(replica.state.revision).toBe(2);
   });
 
-  test("a late copy of a command is not applied if the command's node no longer waits for the result", () => {
+  test("a late copy of a command is not applied once its proposer has stopped waiting for the result", () => {
     const replica = opened(7);
     replica.apply(set("b"), 7, 2, 2);
     expect(replica.apply(set("a"), 7, 1).result).toBeUndefined();

@@ -162,7 +162,7 @@ describe("a re-formed cluster", () => {
     expect([1, 2, 3, 40].map((raftId) => state.isRemoved(raftId))).toEqual([true, false, true, false]);
   });
 
-  test("a re-formed cluster remembers the ids of the last 16 clusters from which it was re-formed", () => {
+  test("a re-formed cluster remembers the ids of its last 16 predecessors", () => {
     let replica = new Replica();
     for (let round = 0; round < 20; round++) {
       replica = new Replica(replica.state.reform({ clusterId: `c-${round}`, tokenFloor: 0, members: [] }));

@@ -44,11 +44,11 @@ describe("the history of WatchHub", () => {
     expect([since(hub, 2), since(hub, 3).length]).toEqual(["compacted", HISTORY_CHANGES_MAX]);
   });
 
-  test("WatchHub keeps changes of at most 8 MiB in total, and drops the oldest first", () => {
+  test("WatchHub retains at most 8 MiB of changes, and evicts the oldest first", () => {
     const hub = new WatchHub(0);
     for (let revision = 1; revision <= 12; revision++) hub.push(change(revision, 1_048_576));
-    // The size of a change includes its key and a fixed amount. So eight changes with values of 1 MiB exceed
-    // the limit.
+    // The size of a change includes its key and a fixed overhead. So eight changes with values of 1 MiB
+    // exceed the limit.
     expect([since(hub, 4), since(hub, 5)]).toEqual(["compacted", [6, 7, 8, 9, 10, 11, 12]]);
   });
 

@@ -37,8 +37,7 @@ try {
     storage.close();
     say("reset");
   } else {
-    // This timer refers to the storage. Without a reference, the storage could be garbage collected, and
-    // would then be closed.
+    // The timer keeps the storage reachable. Otherwise garbage collection could close the storage.
     setInterval(() => storage.lastIndex(), 1_000);
   }
 } catch (thrown) {

@@ -1,6 +1,6 @@
 /**
- * Storage on a disk that fails. The failed call throws and changes nothing. Afterwards the storage accepts no
- * more changes.
+ * Tests storage on a failing disk. The failed call throws and changes nothing. Afterwards the storage accepts
+ * no more changes.
  */
 import { afterAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
@@ -44,10 +44,7 @@ function write(storage: RaftStorage, index: number, text?: string): void {
   storage.write({ hardState, entries: [normal(index, 1, text)], snapshot: undefined, mustSync: true });
 }
 
-/**
- * This text does not fit on the full disk of the tests, so a write of it fails in the middle of a
- * transaction.
- */
+/** Too large for the simulated full disk, so writing it fails mid-transaction. */
 const LARGE = "x".repeat(1_000_000);
 const CHANGES: readonly (readonly [string, (storage: RaftStorage) => void])[] = [
   ["write of entries", (storage) => write(storage, 4, LARGE)],

@@ -15,7 +15,7 @@ export function emptyFolder(): string {
   return folder;
 }
 
-/** Removes every folder that was created here. Call it in `afterAll`. */
+/** Removes every folder that this module created. Call it in `afterAll`. */
 export function removeFolders(): void {
   for (const folder of made.splice(0)) rmSync(folder, { recursive: true, force: true });
 }

@@ -1,4 +1,4 @@
-/** Changes to a storage that can be repeated exactly, and functions that return its whole content. */
+/** Deterministic sequences of storage changes, and helpers that read a storage's entire content. */
 import { hex, utf8 } from "../../../src/lib/bytes.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
 import type { ConfState, Entry, Snapshot } from "../../../src/raft/core/types.ts";
@@ -45,7 +45,7 @@ export async function digestOf(storage: RaftStorage): Promise<string> {
 }
 
 /**
- * Makes the change `number` of a test history. The change depends only on `number` and the content of the
+ * Applies change `number` of a test history. The change depends only on `number` and the content of the
  * storage. It appends 1 to 20 entries (sometimes in place of existing ones), stores a snapshot from a leader,
  * or compacts the log. Each write stores `number` as the vote, so the content is different after each change.
  */

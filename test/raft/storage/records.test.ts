@@ -15,7 +15,7 @@ const recordsIn = (dataDir: string): Promise<RecordTable> =>
 describe.each([["in memory", () => new RecordTable()], ["on a disk", () => recordsIn(emptyFolder())]])(
   "records %s",
   (_, open) => {
-    test("a witness record can be created once, changed by a caller that knows its content, and removed", async () => {
+    test("a witness record can be created once, changed by compare-and-swap, and removed", async () => {
       const table = await open();
       expect(table.create("r", "1")).toBe(true);
       expect(table.create("r", "9")).toBe(false);

@@ -27,8 +27,7 @@ interface Filled {
 let original: Promise<Filled> | undefined;
 
 /**
- * Returns a new folder with a copy of the storage of node a, and the hash of its content. The storage is
- * closed and has about 100 KB.
+ * Copies node a's closed storage file (about 100 KB) to a new folder. Returns the paths and the content hash.
  */
 async function filledFolder(): Promise<Filled> {
   const { file, digest } = await (original ??= fill(emptyFolder()));
@@ -59,7 +58,7 @@ function run(file: string, sql: string): void {
 }
 
 describe("the file of a member's storage", () => {
-  test("a closed storage consists of a single file, which contains everything", async () => {
+  test("a closed storage leaves a single, self-contained file", async () => {
     const { folder, digest } = await filledFolder();
     expect(readdirSync(folder)).toEqual(["raft-a.db"]);
     const again = await openIn(folder);
@@ -67,7 +66,7 @@ describe("the file of a member's storage", () => {
     again.close();
   });
 
-  test("a storage file keeps its raftId when it is reopened or starts in a cluster, and gets a new raftId in a reset", async () => {
+  test("a storage file keeps its raftId across reopening and begin(), and gets a new raftId on reset()", async () => {
     const folder = emptyFolder();
     const first = await openIn(folder);
     first.close();
@@ -236,7 +235,7 @@ describe("the data of a former cluster", () => {
 });
 
 describe("a storage file that another storage uses", () => {
-  test("a storage file is refused while another storage uses it, and can be opened after that storage was closed", async () => {
+  test("a storage file cannot be opened a second time until it is closed", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     const error = await refusal(folder);
@@ -357,7 +356,7 @@ describe("a storage file", () => {
     ["has a vote without a term", "UPDATE member SET term = NULL", "expected term"],
     ["has a log but no cluster", "UPDATE member SET cluster_id = NULL", "there is a log but no cluster"],
     ["has an invalid cluster id", "UPDATE member SET cluster_id = 'x'", "is not 16 hex digits"],
-    ["has no member", "DELETE FROM member", "the row of the member is missing"],
+    ["has no member", "DELETE FROM member", "the member row is missing"],
     ["lacks the table of entries", "DROP TABLE entry", "no such table"],
   ];
   test.each(DAMAGES)("a storage file is refused if it %s", async (_name, sql, message) => {

@@ -1,5 +1,5 @@
 /**
- * Storage of processes that are killed, on each runtime. A process on another runtime then reads the storage.
+ * Tests crash recovery: kills a writing process on each runtime, then reads its storage from another runtime.
  */
 import { afterAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
@@ -21,16 +21,14 @@ function child(runtime: Runtime, ...args: string[]): Child {
 }
 
 /**
- * Returns the number of the last change that the process reported as stored. `first` is the number of its
- * first change.
+ * Returns the sequence number of the last change that the child process acknowledged. The child started with
+ * change `first`.
  */
 function lastKept(output: string, first: number): number {
   return Math.max(first - 1, ...[...output.matchAll(/^kept (\d+)$/gm)].map(([, number]) => Number(number)));
 }
 
-/**
- * Repeats the changes of the killed process in memory, to find out the expected content after each change.
- */
+/** Replays the killed process's changes in memory to compute the expected content after each change. */
 class Expected {
   readonly #storage = new MemoryRaftStorage(systemRandom);
   readonly #digests: string[] = [];
@@ -49,8 +47,8 @@ class Expected {
   }
 
   /**
-   * Returns the number of the last change in a storage whose content has the hash `digest`. Throws unless
-   * this is the change `kept` or the one after it.
+   * Returns `kept` or `kept + 1`, whichever change leaves the storage with the hash `digest`. Throws if
+   * neither does.
    */
   async lastOf(digest: string, kept: number): Promise<number> {
     for (const number of [kept, kept + 1]) if (await this.after(number) === digest) return number;
@@ -72,7 +70,7 @@ test(
         reader = RUNTIMES[(round + 1 + Math.floor(round / 3)) % 3] ?? "bun";
       const writing = child(writer, "write", folder, String(next));
       await writing.waitFor(new RegExp(`^kept ${next + Math.floor(Math.random() * 60)}$`, "m"));
-      // Waits for a random time, so that the process may be killed at any moment of a change.
+      // A random delay lets the kill land at any point during a change.
       await new Promise((resolve) => setTimeout(resolve, Math.random() * 20));
       await writing.kill();
       const kept = lastKept(writing.output, next);

@@ -99,7 +99,7 @@ export class WitnessWorld {
     this.#mail = [];
   }
 
-  /** Makes one random event happen. */
+  /** Simulates one random event. */
   step(): void {
     const draw = this.#random.float();
     const node = this.node(DATA[randomBelow(this.#random, DATA.length)] as RaftId);
@@ -151,7 +151,7 @@ export class WitnessWorld {
     return leaders.sort((a, b) => (b.raw?.status().term ?? 0) - (a.raw?.status().term ?? 0))[0];
   }
 
-  /** Whether a node has everything that the witness has acknowledged. */
+  /** Whether a node's log is at least as up to date as the witness's record. */
   isUpToDate({ storage }: Node): boolean {
     const index = storage.lastIndex(), term = storage.term(index) ?? 0;
     const { lastTerm, lastIndex } = this.record;

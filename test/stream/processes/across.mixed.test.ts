@@ -9,10 +9,7 @@ import { StreamFleet } from "./stream_fleet.ts";
 const LONG_BYTES = scale(8, 1_024) * 1_048_576;
 const PATIENCE_MS = 170_000;
 
-/**
- * All pairs of runtimes for the node that sends and the node that has the client. The client runs on the
- * third runtime.
- */
+/** All pairs of runtimes for the sending node and the client's node. The client runs on the third runtime. */
 const PAIRS = RUNTIMES.flatMap((from) =>
   RUNTIMES.filter((to) => to !== from).map((to) => {
     const client = RUNTIMES.find((each) => each !== from && each !== to) as Runtime;

@@ -1,6 +1,6 @@
 import { createHash, type Hash } from "node:crypto";
 
-/** The longest piece that the source yields, in bytes. It is longer than a chunk. */
+/** The maximum size of a yielded piece, in bytes. Larger than a chunk. */
 const PIECE_BYTES_MAX = 200_000;
 
 /** A source that yields `bytes` pseudorandom bytes in pieces of random sizes, and computes their SHA-256. */

@@ -28,7 +28,7 @@ export interface Sending {
 export interface Sent extends StreamResult {
   /** The SHA-256 of all data that the source yielded. */
   readonly sha256: string;
-  /** The largest growth of the sender's memory during the stream. */
+  /** The peak increase in the sender's memory use during the stream. */
   readonly grownBytes: number;
 }
 
@@ -90,9 +90,7 @@ export class StreamNode {
     return await (await fetch(`${this.url}/received/${key}`)).json() as WasReceived;
   }
 
-  /**
-   * Returns how many bytes of this node's stream to the connection have arrived, as reported by `onProgress`.
-   */
+  /** Returns the number of bytes streamed to `connectionId` so far, as reported by `onProgress`. */
   async sentBytes(connectionId: string): Promise<number> {
     return Number(await (await fetch(`${this.url}/sent/${connectionId}`)).text());
   }

@@ -11,8 +11,8 @@ import { StreamFleet } from "./stream_fleet.ts";
 
 const BYTES = scale(64, 1_024) * 1_048_576;
 /**
- * How many bytes may be in flight between curl and the client. The kernel alone buffers up to 10 MiB for each
- * of three sockets. The rest is in the buffers of the nodes.
+ * The maximum number of bytes in flight between curl and the client. The kernel alone buffers up to 10 MiB
+ * for each of three sockets. The rest is in the buffers of the nodes.
  */
 const HELD_BYTES_MAX = 64 * 1_048_576;
 const STANDSTILL_MS = 500;

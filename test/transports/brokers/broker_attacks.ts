@@ -25,10 +25,10 @@ const PAYLOAD = "tell-tale-payload";
 const FORGED = scale(800, 3_000);
 const DROPPED = scale(20, 100);
 
-/** The brokers that the attacker reads and writes, and how nodes reach them. */
+/** The brokers under attack, and the nodes' settings for connecting to them. */
 interface Place {
   readonly name: string;
-  /** Returns the options with which nodes reach the brokers. */
+  /** Returns the nodes' broker connection options. */
   settings(): WaySettings;
   /** Connects an attacker to each of the brokers. */
   spies(): Promise<Spy>[];
@@ -56,7 +56,7 @@ export function survivesAttacks(rabbitMq: () => RabbitMq): void {
       spies: () => [spyOnRedis(redis), spyOnRabbitMq(rabbitMq())],
     },
   ];
-  // The case `hybrid` includes packets on both brokers, so `npm test` runs only this case.
+  // The `hybrid` case exercises both brokers, so `npm test` skips the other cases.
   if (full) {
     places.push({
       name: "redis",

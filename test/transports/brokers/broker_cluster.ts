@@ -34,13 +34,13 @@ interface Streaming {
 
 /** The messages from one node to the client of another. */
 interface Flow {
-  /** The numbers of the received messages, in order of arrival. */
+  /** The sequence numbers of the received messages, in order of arrival. */
   readonly arrived: number[];
-  /** The numbers of the messages that were reported as delivered. */
+  /** The sequence numbers of the messages that were reported as delivered. */
   readonly delivered: number[];
   /** How many messages had an outcome other than `delivered`. */
   other: number;
-  /** The number of the next message. */
+  /** The sequence number of the next message. */
   next: number;
 }
 
@@ -85,7 +85,7 @@ export class BrokerCluster implements AsyncDisposable {
     return node;
   }
 
-  /** Resolves when every node sees all nodes as up and knows the node of every client. */
+  /** Resolves when every node sees all nodes as up and knows which node owns each client. */
   async whole(limitMs = 15_000): Promise<void> {
     await until("every node to see all others as up", () => this.isWhole(), limitMs);
   }
@@ -242,7 +242,7 @@ export class BrokerCluster implements AsyncDisposable {
 
 const STREAM_CLIENT = "client of the stream";
 
-/** Returns the piece with this number. Every piece has different bytes. */
+/** Returns the stream piece at index `number`. Every piece has different bytes. */
 function piece(number: number): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(PIECE_BYTES).fill(number % 251);
   viewOf(bytes).setUint32(0, number);

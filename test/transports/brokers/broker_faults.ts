@@ -12,20 +12,24 @@ const ROUND_MS = 60_000;
 /** How many messages must arrive in each direction before and after the fault. */
 const BEFORE: number = scale(15, 50);
 const AFTER: number = scale(15, 50);
-/** How many lines about its brokers a node may log during one fault. It must not repeat the same line. */
+/**
+ * The maximum number of broker-related lines that a node may log during one fault. Duplicates are not
+ * allowed.
+ */
 const LINES_MAX = 6;
 
 export interface Fault {
   /** Describes the fault in a test title, where it follows "its broker" or "the broker". */
   readonly what: string;
-  /** Causes the fault. Resolves when the broker works again. */
+  /** Injects the fault. Resolves when the broker has recovered. */
   readonly harm: (cluster: BrokerCluster) => Promise<void>;
 }
 
 type BrokerSettings = Omit<ClusterOptions, "nodeId">;
 
 /**
- * Registers a test for each fault. `settings` is called when the brokers run, and returns how to reach them.
+ * Registers a test for each fault. `settings` is called once the brokers are running, and returns their
+ * connection settings.
  */
 export function survivesFaults(name: string, settings: () => BrokerSettings, faults: readonly Fault[]): void {
   describe(`a cluster over ${name}`, () => {

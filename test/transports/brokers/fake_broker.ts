@@ -23,7 +23,7 @@ export class FakeBroker {
   readonly #subscribers = new Set<Subscriber>();
   /** Everything that was published, in order. */
   readonly published: Published[] = [];
-  /** The times of all attempts to connect, in milliseconds. */
+  /** The timestamp of each connection attempt, in milliseconds. */
   readonly attempts: number[] = [];
   /** How many connections are open. */
   open = 0;

@@ -109,7 +109,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
     await connection.close();
   });
 
-  test("a short message does not occupy a long buffer while it waits to be sent", async () => {
+  test("a short message does not hold a large buffer while it is queued", async () => {
     const { connection, buffers } = await connected();
     buffers.length = 0;
     await Promise.all(Array.from({ length: 100 }, () => connection.publish("x:y", new Uint8Array(60))));
@@ -117,7 +117,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
     await connection.close();
   });
 
-  test("messages of every length arrive when RabbitMQ has no limit for frames", async () => {
+  test("messages of every length arrive when RabbitMQ has no frame size limit", async () => {
     await rabbitMq.evaluate("application:set_env(rabbit, frame_max, 0)");
     const { connection, received } = await connected();
     for (const length of [10, 131_072, 131_328]) await connection.publish("x:y", new Uint8Array(length));

@@ -13,12 +13,12 @@ const START_MS = 60_000;
  */
 type Mode = "passes" | "nothing" | 429 | 500;
 
-/** A proxy in front of the HTTP endpoint that can answer in its place. */
+/** A proxy in front of the HTTP endpoint that can intercept requests and answer them itself. */
 class Front {
   readonly #target: string;
   #mode: Mode = "passes";
   #changed = new AbortController();
-  /** How many requests came since the mode was last changed. */
+  /** The number of requests received since the last mode change. */
   requests = 0;
   listener: Listener | undefined;
 

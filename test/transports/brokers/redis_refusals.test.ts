@@ -1,4 +1,4 @@
-/** The reasons that a node reports when Redis answers but does not accept its connection. */
+/** Tests the errors that a node reports when Redis is reachable but refuses the connection. */
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, test } from "bun:test";
 import { loadRedis } from "../../../src/lib/redis.ts";
@@ -16,7 +16,7 @@ async function command(url: string, words: readonly string[]): Promise<void> {
   client.destroy();
 }
 
-/** Starts to connect, and collects the reasons for failure. Nodes log the first of these reasons. */
+/** Starts connecting and collects the failure reasons. A real node would log the first one. */
 function connectTo(url: string, signal = new AbortController().signal) {
   const reasons: string[] = [];
   const events = { message() {}, lost: (reason: string) => void reasons.push(reason) };

@@ -137,7 +137,7 @@ describe("BrokerTransport", () => {
     expect([a.log[1], a.log.length, broker.open]).toEqual(["the broker works again", 2, 1]);
   });
 
-  test("a broker transport logs each different reason for failure once until the broker works again", async () => {
+  test("a broker transport logs each distinct failure reason once per outage", async () => {
     const clock = newClock();
     const broker = new FakeBroker(clock);
     broker.state = "refuses";
@@ -170,7 +170,7 @@ describe("BrokerTransport", () => {
     ]);
   });
 
-  test("a broker transport reports in the counter `brokers-away` how many brokers do not work at the moment", async () => {
+  test("a broker transport reports the number of unavailable brokers in the `brokers-away` counter", async () => {
     const { clock, broker, a } = await two();
     expect(a.transport.counters()["brokers-away"]).toBe(0);
     broker.state = "refuses";
@@ -181,7 +181,7 @@ describe("BrokerTransport", () => {
     expect(a.transport.counters()["brokers-away"]).toBe(0);
   });
 
-  test("a broker transport aborts an attempt to connect that gets no answer, and makes another one", async () => {
+  test("a broker transport aborts and retries a connection attempt that hangs", async () => {
     const clock = newClock();
     const broker = new FakeBroker(clock);
     broker.state = "hangs";
@@ -193,7 +193,7 @@ describe("BrokerTransport", () => {
     expect([broker.open, clock.timers]).toEqual([0, 0]);
   });
 
-  test("a broker transport reconnects when the broker does not return the node's own messages, but not when other nodes are silent", async () => {
+  test("a broker transport reconnects when the broker stops delivering echoes, but not when peers are merely idle", async () => {
     const { clock, broker, a } = await two();
     await clock.advance(30_000);
     expect(broker.attempts.length).toBe(2);
@@ -211,7 +211,7 @@ describe("BrokerTransport", () => {
     expect(broker.attempts.length).toBe(before);
   });
 
-  test("a broker transport limits how many bytes wait for a broker that accepts no messages, and reconnects", async () => {
+  test("a broker transport bounds its send queue and reconnects when the broker stops accepting messages", async () => {
     const { clock, broker, a } = await two();
     broker.publishing = "stuck";
     const packet = new Uint8Array(131_072);
@@ -226,7 +226,7 @@ describe("BrokerTransport", () => {
     a.transport.send("b", utf8("again"));
   });
 
-  test("a broker transport keeps the connection while it slowly sends many messages", async () => {
+  test("a broker transport stays connected while a large backlog drains slowly", async () => {
     const { clock, broker, a, b } = await two();
     broker.bytesPerSecond = 500_000;
     for (let count = 0; count < 64; count++) a.transport.send("b", new Uint8Array(131_072));
@@ -244,7 +244,7 @@ describe("BrokerTransport", () => {
     expect(a.log[0]).toContain("too many requests");
   });
 
-  test("a broker transport drops and counts packets that are sent while the broker is away", async () => {
+  test("a broker transport drops and counts packets that are sent while the broker is unavailable", async () => {
     const { clock, broker, a, b } = await two();
     broker.state = "refuses";
     broker.cut();
