@@ -23,7 +23,8 @@ interface Subscriber {
   readonly connectionId: string;
   readonly node: SimClusterNode;
   readonly sink: FakeSink;
-  readonly channels: Set<string>;
+  /** By channel: the number of the last publication before the current subscription began. */
+  readonly channels: Map<string, number>;
   connected: boolean;
   /**
    * Resolves when the last call of `add` or `remove` for this connection has finished. The next call waits
@@ -78,8 +79,10 @@ class World {
       }
       if (unknown > 0) return;
       for (const each of expected) {
-        const isThere = each.connected && each.channels.has(name);
-        if (isThere && !got.includes(each)) this.problems.push(`${text}: ${each.connectionId} has missed it`);
+        const hasStayed = each.connected && (each.channels.get(name) ?? Infinity) < number;
+        if (hasStayed && !got.includes(each)) {
+          this.problems.push(`${text}: ${each.connectionId} has missed it`);
+        }
       }
     };
     // `publish` rejects if the node stops in the meantime. Such a publication is not checked.
@@ -93,7 +96,7 @@ class World {
       connectionId,
       node,
       sink,
-      channels: new Set(),
+      channels: new Map(),
       connected: true,
       calls: Promise.resolve(),
     });
@@ -102,7 +105,7 @@ class World {
   subscribe(subscriber: Subscriber, from: SimClusterNode, name: string): void {
     subscriber.calls = subscriber.calls.then(async () => {
       await from.cluster.channel(name).add(subscriber.connectionId);
-      subscriber.channels.add(name);
+      if (!subscriber.channels.has(name)) subscriber.channels.set(name, this.published);
     }).catch(() => undefined);
   }
 
