@@ -57,7 +57,7 @@ export class ClaimReceiver {
       else if (this.#claims.table.remove(this.owner, change.id)) this.#claims.changed(change.id);
     }
     this.#number += changes.length;
-    this.#confirmLater();
+    this.#confirmIfApplied();
   }
 
   beginSnapshot(number: number): void {
@@ -85,20 +85,20 @@ export class ClaimReceiver {
     this.#claims.sweepLater();
     if (this.#agrees(state)) this.#failures = 0;
     else this.#heartbeatsToIgnore = 2 ** Math.min(++this.#failures, 8);
-    this.#confirmLater();
+    this.#confirmIfApplied();
   }
 
   /** Handles the peer's request to confirm change `number` once this node has applied it. */
   confirm(number: number): void {
     this.#toConfirm = number;
-    this.#confirmLater();
+    this.#confirmIfApplied();
   }
 
   /**
    * Sends the confirmation that the peer requested, if the change has been applied and no snapshot is
    * pending.
    */
-  #confirmLater(): void {
+  #confirmIfApplied(): void {
     const number = this.#toConfirm;
     if (number === 0 || this.#inSnapshot || this.#requested || (this.#number ?? 0) < number) return;
     this.#toConfirm = 0;
