@@ -4,6 +4,7 @@ import { seededRandom } from "../../src/lib/random.ts";
 import type { Session } from "../../src/link/contract.ts";
 import {
   judgeMember,
+  judgeNewcomer,
   type MemberScene,
   objectionTo,
   type Verdict,
@@ -388,4 +389,16 @@ test("if a cluster is full, the leader removes the learner that was disconnected
   const { change } = errandsOf(estate(5, 1_024, [700, 600], [2_000]));
   expect(change?.steps).toEqual([{ operation: "remove", id: 700 }]);
   expect(errandsOf(estate(5, 1_024, [700, 600])).change).toBeUndefined();
+});
+
+test("a new node reports a wrong configuration if its peers belong to different clusters", () => {
+  const peers = { a: identity(1, OURS), b: identity(2, OTHER) };
+  const verdict = judgeNewcomer(
+    scene({ nodeId: "c", own: identity(3, null), peers, incoming: [], nodes: {} }),
+  );
+  expect(verdict).toEqual({
+    kind: "wait",
+    refused: true,
+    reason: expect.stringContaining("a and b are in different clusters"),
+  });
 });

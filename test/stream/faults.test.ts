@@ -1,6 +1,7 @@
 /** Nodes that crash or shut down, and links that fail, during streams. */
 import { describe, expect, test } from "bun:test";
 import type { StreamDelivery } from "../../src/stream/contract.ts";
+import { codeOf } from "../support/code_of.ts";
 import { bytesOf } from "../support/fake_sdk.ts";
 import type { SimClusterNode } from "../support/sim_cluster.ts";
 import {
@@ -235,4 +236,16 @@ describe("a stream over a faulty link", () => {
     },
     20_000,
   );
+});
+
+test("close() of an outgoing stream rejects if the client disconnects before it has read the end", async () => {
+  const { world, sdk } = await both(2);
+  sdk.reading = false;
+  const writer = world.a.cluster.openStream("sdk").getWriter();
+  await world.run(writer.write("hi"));
+  const closed = codeOf(writer.close());
+  await world.sim.clock.advance(50);
+  world.b.cluster.unregisterConnection("sdk", sdk);
+  expect(await world.run(closed)).toBe("closed");
+  await world.sim.stop();
 });

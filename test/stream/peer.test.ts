@@ -6,7 +6,7 @@ import { type Bytes, concatBytes } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { Checksum } from "../../src/lib/checksum.ts";
 import { CONTROL, type Lane, type SendResult, type Session, STREAMS } from "../../src/link/contract.ts";
-import { REASON_BYTES_MAX, STREAM_DEFAULTS } from "../../src/stream/contract.ts";
+import { REASON_BYTES_MAX, STREAM_DEFAULTS, WINDOW_BYTES_FIRST } from "../../src/stream/contract.ts";
 import {
   type Credit,
   dataHead,
@@ -92,12 +92,12 @@ class Fixture {
   readonly local: LocalStreams;
   readonly peer: StreamPeer;
 
-  constructor() {
+  constructor(options: { connectionStreamBytesMax?: number } = {}) {
     this.local = new LocalStreams(
       { outbox: (handle) => this.outboxes[handle] },
       this.clock,
       new StallWatch(this.clock),
-      { ...STREAM_DEFAULTS, messageBytesMax: MIB, deliveryTimeoutMs: 1_000 },
+      { ...STREAM_DEFAULTS, messageBytesMax: MIB, deliveryTimeoutMs: 1_000, ...options },
       this.memory,
     );
     this.peer = new StreamPeer(this.session, this.local);
@@ -413,6 +413,31 @@ describe("a socket that fails while its first frame is sent", () => {
         .toEqual(
           [0, 0, 0, 0, 0],
         );
+    },
+  );
+});
+
+describe("credit", () => {
+  test.each([
+    ["doubles if the connection's budget has room", MIB, 2 * WINDOW_BYTES_FIRST],
+    ["stays the same if the connection's budget is used up", WINDOW_BYTES_FIRST, WINDOW_BYTES_FIRST],
+  ])(
+    "the chunks of one turn get one credit, whose window %s",
+    async (_, connectionStreamBytesMax, windowBytes) => {
+      const fixture = new Fixture({ connectionStreamBytesMax });
+      fixture.connect(new FakeSink(fixture.clock));
+      fixture.peer.fromCaller(encodeOpen(0, { ...OPENING, delivery: "chunks" }));
+      const before = (await fixture.told()).credits.length;
+      for (let chunk = 0; chunk < 3; chunk++) {
+        fixture.peer.fromCaller(dataFrame(0, pattern(30_000)));
+        await Promise.resolve();
+      }
+      expect((await fixture.told()).credits.slice(before)).toEqual([{
+        stream: 0,
+        windowBytes,
+        bytes: 90_000,
+        chunks: 3,
+      }]);
     },
   );
 });

@@ -1,0 +1,39 @@
+/** The heartbeat of sockets that the application has upgraded, in virtual time. */
+import { expect, test } from "bun:test";
+import { silentLogger } from "../../src/lib/logger.ts";
+import { Proxies } from "../../src/server/client_address.ts";
+import { resolveLimits } from "../../src/server/limits.ts";
+import { ConnectionLimiter } from "../../src/server/sockets/connection_limiter.ts";
+import { OpenSockets } from "../../src/server/sockets/open_sockets.ts";
+import { openStandard } from "../../src/server/sockets/standard_sockets.ts";
+import { FakeSocket } from "../client/fake_node.ts";
+import { SimClock } from "../support/sim_clock.ts";
+
+test("a listener closes every silent socket after heartbeatTimeoutMs, except those that it cannot ping", async () => {
+  const clock = new SimClock();
+  const settings = {
+    clock,
+    logger: silentLogger,
+    limits: resolveLimits({}),
+    heartbeatTimeoutMs: 1_000,
+    proxies: new Proxies([]),
+    messageBytesMax: 1_000,
+  };
+  const sockets = new OpenSockets(settings, new ConnectionLimiter(settings, Infinity));
+  const wanted = {
+    open: () => ({ message() {}, close() {}, drain() {} }),
+    messageBytesMax: 1_000,
+    visit: undefined,
+  };
+  const withPing = Array.from({ length: 40 }, () => Object.assign(new FakeSocket("", []), { ping() {} }));
+  const withoutPing = new FakeSocket("", []);
+  const all = [...withPing, withoutPing];
+  for (const socket of all) {
+    socket.open();
+    openStandard(socket, wanted, sockets, settings);
+  }
+  await clock.advance(1_200);
+  expect(all.map(({ closedWith }) => closedWith !== undefined)).toEqual(
+    all.map((each) => each !== withoutPing),
+  );
+});
