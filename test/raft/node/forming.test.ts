@@ -1,5 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
+import { decodeFrame } from "../../../src/raft/peers/frames.ts";
+import type { RaftNode } from "../../../src/raft/raft_node.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
 
 function reasonAt(node: SimRaftNode): string {
@@ -142,4 +144,26 @@ describe("node lists that differ", () => {
     expect(fromUtf8(kept?.value ?? new Uint8Array())).toBe(refusing.nodeId);
     await sim.stop();
   });
+});
+
+test("if the coordinator crashes after proposing a cluster, the other nodes form one with its replacement", async () => {
+  const sim = new SimRaft(1);
+  const options = { bootstrapExpect: 3 };
+  const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+  let isProposed = false;
+  const raft = b.raft as RaftNode;
+  const receive = raft.frame.bind(raft);
+  raft.frame = (session, lane, payload) => {
+    isProposed ||= decodeFrame(payload).kind === "propose";
+    // The coordinator never learns that node b has agreed.
+    if (isProposed) sim.hub.block("b", "a");
+    receive(session, lane, payload);
+  };
+  await sim.node("c", options);
+  await sim.clock.runUntil(() => isProposed);
+  await a.kill();
+  await sim.node("d", options);
+  await sim.led();
+  expect(await sim.settle(b.map.set("key", "value"))).toBe(1);
+  await sim.stop();
 });
