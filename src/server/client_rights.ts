@@ -1,6 +1,5 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
-import { given } from "../lib/given.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { withDeadline } from "./with_deadline.ts";
@@ -102,13 +101,7 @@ export class ClientRights {
       throw refuse("unauthorized", "the server has no option authorize, which decides who may use channels");
     }
     const authorize = this.#authorize;
-    // Reads these properties by name, because spreading an object skips the getters of its class.
-    const { userId, channels, tags, expiresAt } = this.#identity;
-    const identity = {
-      ...this.#identity,
-      ...given({ userId, channels, tags, expiresAt }),
-      connectionId: this.#connectionId,
-    };
+    const identity = withConnectionId(this.#identity, this.#connectionId);
     let answer: unknown;
     try {
       answer = await withDeadline(
@@ -144,6 +137,19 @@ export const VERBS = {
 
 export function hasCode(thrown: unknown, code: ErrorCode): boolean {
   return thrown instanceof FlotillaError && thrown.code === code;
+}
+
+/** Returns a copy of `identity` with a connectionId. The copy inherits the getters and methods of its class. */
+function withConnectionId(identity: Identity, connectionId: string): ChannelAccess["identity"] {
+  const copy = { ...identity, connectionId };
+  if (isPlainObject(identity)) return copy;
+  // Getters and methods must run on the original, because the copy has no private fields.
+  const get = (original: Identity, key: PropertyKey): unknown => {
+    const value: unknown = Reflect.get(original, key);
+    const isMethod = typeof value === "function" && key !== "constructor" && !Object.hasOwn(original, key);
+    return isMethod ? value.bind(original) : value;
+  };
+  return Object.setPrototypeOf(copy, new Proxy(identity, { get }));
 }
 
 function givenBy({ channels = {} }: Identity): Map<string, MemberOptions> {

@@ -99,7 +99,10 @@ export interface Identity {
 
 /** A channel action that a client requests: see `RouteOptions.authorize`. */
 export interface ChannelAccess {
-  /** The identity that `authenticate` returned, plus the client's connectionId. */
+  /**
+   * A shallow copy of the identity that `authenticate` returned, plus the client's connectionId. If the
+   * identity is an instance of a class, its getters and methods run on the original.
+   */
   readonly identity: Identity & { readonly connectionId: string };
   readonly kind: "channel";
   /** The name of the channel. */

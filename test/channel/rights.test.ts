@@ -72,6 +72,29 @@ describe("a client", () => {
     expect(await it.sim.settle(codeOf(it.channels.subscribe("news")))).toBe("unauthorized");
   });
 
+  test("authorize can use the getters and methods that an application has added to an identity", async () => {
+    class Login {
+      readonly userId = "eve";
+      readonly #roles = ["banned"];
+      get banned(): boolean {
+        return this.#roles.includes("banned");
+      }
+      has(role: string): boolean {
+        return this.#roles.includes(role);
+      }
+    }
+    const eve = Object.freeze(new Login());
+    const refusals: ((login: Login) => boolean)[] = [
+      (login) => login.banned,
+      (login) => login.has("banned"),
+      (login) => login instanceof Login && "banned" in login && "connectionId" in login,
+    ];
+    for (const refuses of refusals) {
+      await using it = await world(({ identity }) => !refuses(identity as unknown as Login), eve);
+      expect(await it.sim.settle(codeOf(it.channels.subscribe("news")))).toBe("unauthorized");
+    }
+  });
+
   test("a client that unsubscribes while authorize is pending is not subscribed afterwards", async () => {
     const answer = Promise.withResolvers<boolean>();
     await using it = await world(() => answer.promise);
