@@ -496,10 +496,10 @@ export class Channels {
 
   #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
     if (event === "join" || event === "leave") {
-      const call = listener as unknown as (member: Member) => void;
-      return this.#watch(name, (kind, member) => {
-        if (kind === event) call(member);
-      });
+      // The emitter logs the errors of the listener, even if the listener is async.
+      const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
+      events.on(event, listener as unknown as (member: Member) => void);
+      return this.#watch(name, (kind, member) => events.emit(kind, member));
     }
     if (event !== "message") {
       const rule = 'the events are "message", "join" and "leave"';

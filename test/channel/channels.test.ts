@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { ClusterOptions } from "../../mod.ts";
+import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { KIND } from "../../src/client_protocol.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -508,6 +508,23 @@ describe("members", () => {
     a.connect("bob");
     await sim.settle(room.add("bob"));
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
+  });
+
+  test("the error of an async `join` or `leave` listener is logged, and does not end the process", async () => {
+    const failed: unknown[] = [];
+    await using it = await world({
+      ...ROOMS,
+      logger: { ...silentLogger, error: (_message, fields) => void failed.push(fields?.["event"]) },
+    });
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    for (const event of ["join", "leave"] as const) {
+      room.on(event, () => Promise.reject(new Error("the database is down")));
+    }
+    a.connect("bob");
+    await sim.settle(room.add("bob"));
+    await sim.settle(room.remove("bob"));
+    expect(failed).toEqual(["join", "leave"]);
   });
 
   test("a member keeps its info when it is added again without info", async () => {
