@@ -17,6 +17,7 @@ import {
   MEMBERS_PORT,
   SUBSCRIPTIONS_PORT,
 } from "./contract.ts";
+import { matcherOf } from "./pattern.ts";
 import { Presence } from "./presence.ts";
 import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
@@ -46,7 +47,7 @@ export interface ChannelPresence {
 export class Audiences {
   readonly #clock: Clock;
   readonly #options: ChannelsOptions;
-  readonly #patterns: readonly (readonly [RegExp, ChannelOptions])[];
+  readonly #patterns: readonly (readonly [(name: string) => boolean, ChannelOptions])[];
   readonly #subscriptionClaims: Claims;
   readonly #subscriptions: Subscriptions;
   readonly #replication: Replication;
@@ -66,7 +67,7 @@ export class Audiences {
   constructor({ links, clock, random, logger, options }: AudiencesContext) {
     this.#clock = clock;
     this.#options = options;
-    this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [regExpOf(pattern), each]);
+    this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
     const { clockSkewMaxMs, peerTimeoutMs } = options;
     const claims = (): Claims => {
       const seed = getUint32(random.bytes(4), 0) | 0;
@@ -240,7 +241,7 @@ export class Audiences {
   }
 
   #optionsOf(channel: string): ChannelOptions {
-    return this.#patterns.find(([pattern]) => pattern.test(channel))?.[1] ?? {};
+    return this.#patterns.find(([matches]) => matches(channel))?.[1] ?? {};
   }
 }
 
@@ -250,9 +251,4 @@ function serviceOf(replication: Replication): LinkService {
     frame: (session, _lane, frame) => replication.frame(session, frame),
     down: (session) => replication.down(session),
   };
-}
-
-/** Compiles a channel pattern, in which `*` is a wildcard. */
-function regExpOf(pattern: string): RegExp {
-  return new RegExp(`^${pattern.replace(/[\\^$.+?()[\]{}|]/g, "\\$&").replaceAll("*", "[^]*")}$`);
 }
