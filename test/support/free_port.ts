@@ -1,10 +1,23 @@
-import { type AddressInfo, createServer } from "node:net";
+import { randomInt } from "node:crypto";
+import { createServer } from "node:net";
 
-/** Finds a free port on loopback. Another process may take the port before the caller uses it. */
+/** The kernel does not assign ports in this range to other sockets, and browsers block none of them. */
+const PORT_MIN = 11_000;
+const PORT_MAX = 32_767;
+const ATTEMPTS_MAX = 100;
+
+/** Finds a free port on loopback, for a server that starts later or restarts. */
 export async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const port = randomInt(PORT_MIN, PORT_MAX + 1);
+    if (await isFree(port)) return port;
+  }
+  throw new Error(`cannot find a free port from ${PORT_MIN} to ${PORT_MAX}`);
+}
+
+function isFree(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer().once("error", () => resolve(false));
+    server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
+  });
 }
