@@ -4,7 +4,11 @@ import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 
 /** The sequence of keys that locates a nested value. */
 type Path = readonly (string | number)[];
-type Attachment = readonly [path: Path, bytes: Uint8Array];
+/**
+ * `path` is a `Path` as JSON. CBOR would change a key that has a lone surrogate or a byte order mark. A client
+ * could then make the path lead to another object, such as `Object.prototype`.
+ */
+type Attachment = readonly [path: string, bytes: Uint8Array];
 
 /**
  * Encodes an application value for other servers, with Socket.IO's semantics: JSON, but binary data is
@@ -20,7 +24,8 @@ export function encodeValue(value: unknown): Bytes {
 export function decodeValue(encoded: Uint8Array): unknown {
   const [json, attachments] = decodeCbor(encoded) as [string, Attachment[]];
   const root = JSON.parse(json) as { value?: unknown };
-  for (const [path, bytes] of attachments) {
+  for (const [pathJson, bytes] of attachments) {
+    const path = JSON.parse(pathJson) as Path;
     let parent = root as Record<string | number, unknown>;
     for (const key of path.slice(0, -1)) parent = parent[key] as typeof parent;
     parent[path.at(-1) ?? ""] = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
@@ -41,7 +46,7 @@ function detach(value: unknown, path: (string | number)[], attachments: Attachme
   const plain = plainOf(value);
   if (typeof plain !== "object" || plain === null) return plain;
   if (isBytes(plain)) {
-    attachments.push([[...path], bytesOf(plain)]);
+    attachments.push([JSON.stringify(path), bytesOf(plain)]);
     return null;
   }
   const detachAt = (key: string | number, each: unknown): unknown => {

@@ -53,4 +53,16 @@ describe("values that Socket.IO servers send each other", () => {
     expect(Object.getOwnPropertyDescriptor(arrived, "__proto__")?.value).toEqual({ bytes: Buffer.from([7]) });
     expect(Object.getPrototypeOf(arrived)).toBe(Object.prototype);
   });
+
+  test("a key with a lone surrogate or a byte order mark cannot be used to pollute Object.prototype", () => {
+    const long = "x".repeat(100);
+    for (const [key, lookalike] of [[`\ud800${long}`, `\ufffd${long}`], [`\ufeff${long}`, long]] as const) {
+      const value = { [key]: { ["__proto__"]: { isAdmin: Buffer.from([1]) } }, [lookalike]: {} };
+      const arrived = copyOf(value);
+      const isPolluted = "isAdmin" in {};
+      Reflect.deleteProperty(Object.prototype, "isAdmin");
+      expect(isPolluted).toBe(false);
+      expect(JSON.stringify(arrived)).toBe(JSON.stringify(value));
+    }
+  });
 });
