@@ -2,7 +2,8 @@ import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { encodeCbor } from "../../src/lib/cbor.ts";
-import { decodeDetails, encodeDetails } from "../../src/directory/details.ts";
+import { checkDetails, decodeDetails, encodeDetails } from "../../src/directory/details.ts";
+import { TAGS_CHARS_MAX } from "../../src/directory/options.ts";
 import { STAMP_MAX } from "../../src/replica/stamp.ts";
 import { HANDLE_MAX } from "../../src/replica/wire.ts";
 import { decodeFrame, type DirectoryFrame, encodeFrame } from "../../src/directory/wire.ts";
@@ -77,6 +78,13 @@ describe("details", () => {
   test("the details of a connection are the same after encoding and decoding", () => {
     const sent = { ...DETAILS, remoteAddress: null, tags: { user: "ÿ-π-✓", room: "7" } };
     expect(decodeDetails(encodeDetails(sent))).toEqual(sent);
+  });
+
+  test("lone surrogates do not make tags of the maximum length too long for a peer", () => {
+    const rest = "x".repeat(TAGS_CHARS_MAX - 8);
+    const sent = { ...DETAILS, tags: { "\ud83d": "\ud83d", rest } };
+    checkDetails("ann", sent);
+    expect(decodeDetails(encodeDetails(sent)).tags).toEqual({ "\ufffd": "\ufffd", rest });
   });
 
   test.each<[string, unknown]>([
