@@ -14,7 +14,7 @@ const deno = (globalThis as { Deno?: typeof Deno }).Deno;
 /**
  * Runs the node that the flags describe.
  *
- * @param file The program that was started, for messages.
+ * @param file The name of the program, shown in usage and error messages.
  * @param isWitness If true, the node is a witness, whatever the flags say.
  */
 export async function runNode(file: string, isWitness = false): Promise<void> {

@@ -51,7 +51,7 @@ export class ServerConnection implements StreamFeedback {
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
-   * Whether `onConnect` has finished. From then on, a reply waits behind any events that are held back until
+   * Whether `onConnect` has finished. From then on, replies queue up behind the events that wait for
    * `start()`.
    */
   inUse = false;

@@ -51,7 +51,7 @@ interface Attempt {
   replied: boolean;
   /** The path on which the reply arrived. Until then it is undefined, and the hello is sent on all paths. */
   path: Path | undefined;
-  /** Set when this node has accepted the reply and sends its confirm. */
+  /** Set when this node accepts the `reply` and sends the `confirm` message. */
   agreed: { readonly agreement: Agreement; readonly space: PacketSpace } | undefined;
 }
 

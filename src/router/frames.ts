@@ -49,9 +49,9 @@ export const RUN = {
    * slow.
    */
   writable: 33,
-  /** The owner closes the connection. Here, `first` is the number of a close request. */
+  /** Reports that the owner is closing the connection. `first` identifies the close request. */
   closing: 34,
-  /** The owner does not have the connection. Here, `first` is the number of a close request. */
+  /** The owner does not have the connection. `first` identifies the close request. */
   notClosing: 35,
 } as const;
 const RUN_CODES: ReadonlySet<number> = new Set([...OUTCOMES.keys(), ...Object.values(RUN)]);

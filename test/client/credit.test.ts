@@ -191,7 +191,7 @@ describe("progress", () => {
     await settled();
     expect(told).toEqual([...told].sort((a, b) => a - b));
     expect(told.at(-1)).toBe(120);
-    // Two chunks that arrive together may be reported separately, because they are read one after the other.
+    // The client reads chunks one at a time, so it may send two credits for two chunks that arrive together.
     expect(told.length).toBeLessThan(8);
     client.close();
   });

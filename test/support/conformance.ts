@@ -37,9 +37,9 @@ const PROVEN = utf8("conformance: proven");
 const PROBE = utf8("conformance: probe");
 
 /**
- * Takes the place of the links above a transport. Checks each path, confirms to the transport that the path
+ * A stand-in for the link layer. Checks each path, confirms to the transport that the path
  * leads to the claimed node, and records all received packets. Of two nodes, the one with the lower nodeId
- * starts the check, as in the links.
+ * starts the check, as real nodes do.
  */
 class Station implements TransportSink {
   readonly nodeId: string;
