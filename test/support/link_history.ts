@@ -100,7 +100,7 @@ export class LinkHistory {
     return this.breaches;
   }
 
-  /** The number of live session ends. A session between two nodes counts twice. */
+  /** The number of open sessions, counted once on each of their two nodes. */
   get live(): number {
     return [...this.#ends.values()].filter(({ ended }) => !ended).length;
   }
