@@ -8,6 +8,14 @@ import { dirname, join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 
+/** Our changes to cbor-x, as pairs of old and new code. */
+const PATCHES = [
+  // Keeps a byte order mark at the start of a long string.
+  ["new TextDecoder;", 'new TextDecoder("utf-8", { ignoreBOM: true });'],
+  // The encoder for short strings writes a lone surrogate as invalid UTF-8, which decodes to three characters.
+  ["strLength < 64 ||", "strLength < 64 && value.isWellFormed() ||"],
+];
+
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packageFolder = join(root, "node_modules/cbor-x");
 const { version } = JSON.parse(readFileSync(join(packageFolder, "package.json"), "utf8"));
@@ -28,10 +36,16 @@ const built = await globalThis.Bun.build({
     },
   }],
 });
-const code = (await built.outputs[0].text()).split("\n").filter((line) => !/^\s*\/\//.test(line));
+let patched = await built.outputs[0].text();
+for (const [old, replacement] of PATCHES) {
+  const parts = patched.split(old);
+  if (parts.length !== 2) throw new Error(`cannot patch cbor-x ${version}: expected \`${old}\` exactly once`);
+  patched = parts.join(replacement);
+}
+const code = patched.split("\n").filter((line) => !/^\s*\/\//.test(line));
 const copy = `// @ts-self-types="./cbor_x.d.mts"
 /*
- * cbor-x ${version} (index-no-eval), copied by scripts/vendor.mjs. Do not edit.
+ * cbor-x ${version} (index-no-eval), copied and patched by scripts/vendor.mjs. Do not edit.
  *
 ${licence.map((line) => ` * ${line}`.trimEnd()).join("\n")}
  */

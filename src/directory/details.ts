@@ -32,9 +32,7 @@ export function charsOf({ endpoint, remoteAddress, tags }: ConnectionDetails): n
 }
 
 export function encodeDetails(details: ConnectionDetails): Bytes {
-  // CBOR can turn a lone surrogate into three characters, and a peer would reject tags that became too long.
-  const tags = Object.entries(details.tags).map((tag) => tag.map((text) => text.toWellFormed()));
-  return encodeCbor(fieldsOf({ ...details, tags: Object.fromEntries(tags) }));
+  return encodeCbor(fieldsOf(details));
 }
 
 /** Decodes the details of one connection. Throws `malformed` if `bytes` are anything else. */

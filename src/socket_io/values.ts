@@ -5,8 +5,8 @@ import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 /** The sequence of keys that locates a nested value. */
 type Path = readonly (string | number)[];
 /**
- * `path` is a `Path` as JSON. CBOR would change a key that has a lone surrogate or a byte order mark. A client
- * could then make the path lead to another object, such as `Object.prototype`.
+ * `path` is a `Path` as JSON, because CBOR would replace a lone surrogate in a key. A client could then make
+ * the path lead to another object, such as `Object.prototype`.
  */
 type Attachment = readonly [path: string, bytes: Uint8Array];
 

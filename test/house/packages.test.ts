@@ -80,7 +80,7 @@ describe("packages", () => {
     }
   });
 
-  test("src/lib/vendor contains an unchanged copy of the installed cbor-x", () => {
+  test("src/lib/vendor matches what scripts/vendor.mjs generates from the installed cbor-x", () => {
     const copy = execFileSync(programOf("bun"), ["scripts/vendor.mjs", "--print"], {
       cwd: ROOT,
       encoding: "utf8",

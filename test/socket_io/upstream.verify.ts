@@ -56,7 +56,7 @@ test("the adapter passes all tests that Socket.IO has for adapters", async () =>
 
   const install = ["install", "--no-audit", "--no-fund", "--prefer-offline", "--no-save", ...PACKAGES];
   const installed = await runChild("npm", install, { cwd: folder.path, timeoutMs: TIMEOUT_MS });
-  expect(installed.output).toContain("added");
+  expect(installed).toMatchObject({ code: 0 });
   const nodes = pathToFileURL(join(ROOT, "test/socket_io/upstream_nodes.ts")).href;
   const mocha = ["node_modules/mocha/bin/mocha.js", "--exit", "test/cluster-adapter.ts"];
   const ran = await runChild(programOf("node"), ["--import", "tsx", "--import", nodes, ...mocha], {

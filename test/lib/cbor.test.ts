@@ -1,0 +1,16 @@
+import { describe, expect, test } from "bun:test";
+import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
+
+// cbor-x handles short and long strings with different code.
+describe.each([0, 20, 61, 62, 63, 64, 300])("CBOR, in a string with %d other characters,", (length) => {
+  const rest = "x".repeat(length);
+  const received = (text: string): unknown => decodeCbor(encodeCbor({ [text]: text }));
+
+  test("preserves a leading byte order mark", () => {
+    expect(received(`\ufeff${rest}`)).toEqual({ [`\ufeff${rest}`]: `\ufeff${rest}` });
+  });
+
+  test("turns a lone surrogate into one replacement character", () => {
+    expect(received(`\ud800${rest}`)).toEqual({ [`\ufffd${rest}`]: `\ufffd${rest}` });
+  });
+});
