@@ -441,3 +441,18 @@ describe("credit", () => {
     },
   );
 });
+
+test("a finished stream leaves no listener on its connection", () => {
+  const fixture = new Fixture();
+  fixture.connect(new FakeSink(fixture.clock));
+  const outbox = fixture.outboxes[0] as Outbox;
+  const listeners = new Set<() => void>();
+  outbox.whenClosed = (listener) => {
+    listeners.add(listener);
+    return () => void listeners.delete(listener);
+  };
+  fixture.peer.fromCaller(encodeOpen(0, { ...OPENING, delivery: "chunks" }));
+  expect(listeners.size).toBeGreaterThan(0);
+  fixture.peer.fromCaller(encodeEnd(0, { bytes: 0, chunks: 0, checksum: checksumOf() }));
+  expect(listeners.size).toBe(0);
+});

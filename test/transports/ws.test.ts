@@ -276,7 +276,8 @@ describe("WsTransport", () => {
 
   test("a WsTransport releases all sockets and timers when it stops", async () => {
     const cluster = new WsCluster();
-    const a = await cluster.node("a", [{ url: origin("b") }, { url: origin("absent") }]);
+    cluster.network.silence(origin("silent"));
+    const a = await cluster.node("a", ["b", "absent", "silent"].map((name) => ({ url: origin(name) })));
     const b = await cluster.node("b");
     await cluster.clock.runUntil(() => a.joined("b") && b.joined("a"), 5_000);
     await cluster.dial("a");
