@@ -2,7 +2,7 @@ import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
-import { withDeadline } from "./with_deadline.ts";
+import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
 
 /** The maximum number of rights cached per client. A right allows one action in one channel. */
 const RIGHTS_MAX = 4_096;
@@ -69,6 +69,7 @@ export class ClientRights {
     // The channel name is untrusted input and may not be a string.
     checkChannelName(channel);
     const key = keyOf(action, channel);
+    const deadline = this.#serving.clock.now() + DECISION_MS_MAX;
     for (;;) {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
@@ -88,17 +89,22 @@ export class ClientRights {
         // subscribed for as long as `authorize` hangs.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
+      // If renewals come faster than `authorize` answers, every answer is stale.
+      if (this.#serving.clock.now() > deadline) {
+        throw this.#failure(
+          action,
+          channel,
+          new Error(`no answer for the latest credentials within ${DECISION_MS_MAX} ms`),
+        );
+      }
     }
   }
 
   async #ask(action: Action, name: string): Promise<MemberOptions> {
-    const refuse = (code: "unauthorized" | "handler-failed", why: string): FlotillaError => {
-      this.#serving.countRejection(code);
-      return new FlotillaError(code, `cannot ${VERBS[action]} ${shown(name)}: ${why}`);
-    };
+    const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
     if (this.#authorize === undefined) {
       if (this.#serving.dev) return {};
-      throw refuse("unauthorized", "the server has no option authorize, which decides who may use channels");
+      throw refuse("the server has no option authorize, which decides who may use channels");
     }
     const authorize = this.#authorize;
     const identity = withConnectionId(this.#identity, this.#connectionId);
@@ -109,12 +115,7 @@ export class ClientRights {
         () => authorize({ identity, kind: "channel", name, action }),
       );
     } catch (thrown) {
-      this.#serving.logger.error("refused a client: authorize failed", {
-        connectionId: this.#connectionId,
-        channel: name,
-        ...describeThrown(thrown),
-      });
-      throw refuse("handler-failed", "the server could not decide whether you may do this");
+      throw this.#failure(action, name, thrown);
     }
     if (answer === true) return {};
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") return answer;
@@ -125,7 +126,28 @@ export class ClientRights {
         returned: shown(answer),
       });
     }
-    throw refuse("unauthorized", "you may not do this");
+    throw refuse("you may not do this");
+  }
+
+  /** Logs why `authorize` has not decided, and returns the error for the client. */
+  #failure(action: Action, name: string, thrown: unknown): FlotillaError {
+    this.#serving.logger.error("refused a client: authorize failed", {
+      connectionId: this.#connectionId,
+      channel: name,
+      ...describeThrown(thrown),
+    });
+    const why = "the server could not decide whether you may do this";
+    return this.#refusal("handler-failed", action, name, why);
+  }
+
+  #refusal(
+    code: "unauthorized" | "handler-failed",
+    action: Action,
+    name: string,
+    why: string,
+  ): FlotillaError {
+    this.#serving.countRejection(code);
+    return new FlotillaError(code, `cannot ${VERBS[action]} ${shown(name)}: ${why}`);
   }
 }
 

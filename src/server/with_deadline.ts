@@ -1,7 +1,7 @@
 import type { Clock } from "../lib/clock.ts";
 
 /** How long `authenticate` and `authorize` may take, in milliseconds. */
-const DECISION_MS_MAX = 10_000;
+export const DECISION_MS_MAX = 10_000;
 
 /** Calls `decide`. Rejects if it throws or takes too long. */
 export async function withDeadline<Answer>(

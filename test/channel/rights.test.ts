@@ -307,6 +307,21 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
+  test.each(["subscribe", "presence"])(
+    "a client that has lost the right `%s` is closed even if it renews its credentials faster than authorize answers",
+    async (lost) => {
+      await using it = await world(({ identity, action }) =>
+        identity.tags === undefined || sleep(it.node.clock, 1_500).then(() => action !== lost)
+      );
+      await it.sim.settle(it.channels.subscribe("room:1", true));
+      for (let renewal = 0; renewal < 20; renewal++) {
+        void it.channels.renewed({ tags: {} });
+        await it.sim.clock.advance(1_000);
+      }
+      expect(it.sink.closedWith?.code).toBe(1011);
+    },
+  );
+
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];

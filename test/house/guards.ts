@@ -311,6 +311,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a client cannot postpone a refusal indefinitely by saving up credential renewal requests",
   },
   {
+    harm: "a client with short-lived credentials stays in a forbidden channel while authorize is slow",
+    file: "src/server/client_rights.ts",
+    guard: "now() > deadline",
+    instead: "now() > Infinity",
+    testFile: "test/channel/rights.test.ts",
+    testName:
+      "a client that has lost the right `subscribe` is closed even if it renews its credentials faster than authorize answers",
+  },
+  {
     harm: "one client blocks a node with requests for the members of a large channel",
     file: "src/server/client_channels.ts",
     guard: "this.#membersInTurn(textOf(data))",
@@ -567,7 +576,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "an action is allowed if authorize throws",
     file: "src/server/client_rights.ts",
-    guard: 'throw refuse("handler-failed", "the server could not decide whether you may do this");',
+    guard: "throw this.#failure(action, name, thrown);",
     instead: "return {};",
     testFile: "test/channel/clients.test.ts",
     testName: "a client gets an error when authorize throws, and can try again",
