@@ -85,8 +85,6 @@ export type Admission =
     readonly ownId: boolean;
     /** The identity returned by `authenticate`. */
     readonly identity: Identity;
-    /** Whether the connectionId is new and random, so that it does not identify the client. */
-    readonly hasRandomId: boolean;
     /** See `Identity.expiresAt`. Infinity if the credentials do not expire. */
     readonly expiresAt: number;
   }
@@ -109,7 +107,7 @@ export async function identify(
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);
   }
   if (authenticate === undefined) {
-    if (wished === null) return admitted({ connectionId: randomId(serving.random), hasRandomId: true });
+    if (wished === null) return admitted({ connectionId: randomId(serving.random) });
     if (serving.dev) return admitted({ connectionId: wished, ownId: true });
     return refused("unauthorized", CLOSE.unauthorized, "?id= needs authentication on this server");
   }
@@ -172,8 +170,7 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   if (expiresAt <= now) return refused("unauthorized", CLOSE.unauthorized, EXPIRED);
-  const hasRandomId = identity.connectionId === undefined;
-  if (wished === null) return admitted({ connectionId, identity, hasRandomId, expiresAt });
+  if (wished === null) return admitted({ connectionId, identity, expiresAt });
   if (wished === identity.connectionId) {
     return admitted({ connectionId, ownId: true, identity, expiresAt });
   }
@@ -219,7 +216,7 @@ async function authenticated(
 }
 
 function admitted(given: Partial<Admitted> & Pick<Admitted, "connectionId">): Admitted {
-  return { admitted: true, ownId: false, identity: {}, hasRandomId: false, expiresAt: Infinity, ...given };
+  return { admitted: true, ownId: false, identity: {}, expiresAt: Infinity, ...given };
 }
 
 type Admitted = Extract<Admission, { readonly admitted: true }>;

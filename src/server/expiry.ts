@@ -26,7 +26,6 @@ const UNANSWERED_MAX = 16;
 
 /** An admitted client's identity and expiry time, and the data needed to renew its credentials. */
 export interface Authorization {
-  readonly connectionId: string;
   /** When the client's credentials expire, in ms since the Unix epoch. */
   readonly expiresAt: number;
   readonly identity: Identity;
@@ -113,13 +112,13 @@ export class Expiry implements SocketEvents {
 
   /** Ignores rejected credentials: the client may send valid ones in response to the next renewal request. */
   async #renew(query: Readonly<Record<string, string>>): Promise<void> {
-    const { connectionId, identity, url, headers, identify } = this.#authorization;
+    const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
     for (const [name, value] of Object.entries(query)) renewed.searchParams.set(name, value);
     const admission = await identify?.(new Request(renewed.href, { headers }));
     if (this.#ended || !admission?.admitted) return;
-    if (!admission.hasRandomId && admission.connectionId !== connectionId) return;
-    // The user of an open connection must not change.
+    // The new credentials must be for the same client. Anonymous ones must not extend a signed-in connection.
+    if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
     this.#expiresAt = admission.expiresAt;
     this.#authorization.renewed(admission.identity);

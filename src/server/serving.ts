@@ -91,8 +91,8 @@ export interface Identity {
    * The time at which the client's credentials expire, in milliseconds since the Unix epoch, for example
    * `1_000 * exp` of a JSON Web Token. The connection is closed with 4001 at this time, unless an SDK client
    * has sent new credentials before. `authenticate` checks the new credentials: it is called again with the
-   * original handshake request and the updated query. From then on, the `expiresAt` of the new identity
-   * applies. Default: the credentials do not expire.
+   * original handshake request and the updated query. If the new identity has the same `connectionId` and
+   * `userId`, its `expiresAt` applies from then on. Default: the credentials do not expire.
    */
   readonly expiresAt?: number;
 }

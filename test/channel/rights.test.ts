@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
 import { encodePublish, encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import { admissionOf } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { Expiry } from "../../src/server/expiry.ts";
@@ -58,6 +59,19 @@ async function world(
     },
     [Symbol.asyncDispose]: () => sim.stop(),
   };
+}
+
+/** Lets the credentials of `alice` expire in a second. `authenticate` checks her new credentials. */
+function expiryOf({ node, sink, channels }: World, authenticate: () => Identity | Promise<Identity>): Expiry {
+  const { serving } = node.cluster;
+  return new Expiry(NO_EVENTS, Object.assign(sink, { terminate: () => {} }), {
+    identity: { connectionId: "alice" },
+    expiresAt: node.clock.wallTime() + 1_000,
+    url: "ws://node.test/ws",
+    headers: new Headers(),
+    identify: async () => admissionOf(await authenticate(), null, serving),
+    renewed: (identity) => void channels.renewed(identity),
+  }, serving);
 }
 
 describe("a client", () => {
@@ -253,7 +267,6 @@ describe("new credentials", () => {
     const renewed: Identity[] = [];
     let userId = "ann";
     const expiry = new Expiry(NO_EVENTS, sink, {
-      connectionId: "1",
       identity: { userId },
       expiresAt: clock.wallTime() + 200_000,
       url: "ws://node.test/ws",
@@ -261,7 +274,6 @@ describe("new credentials", () => {
       identify: async () => ({
         admitted: true,
         connectionId: "2",
-        hasRandomId: true,
         ownId: false,
         identity: { userId },
         expiresAt: clock.wallTime() + 200_000,
@@ -282,18 +294,10 @@ describe("new credentials", () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
-    const admission = () => ({
-      connectionId: "alice",
-      identity: {},
-      expiresAt: it.node.clock.wallTime() + 1_000,
-    });
-    const expiry = new Expiry(NO_EVENTS, Object.assign(it.sink, { terminate: () => {} }), {
-      ...admission(),
-      url: "ws://node.test/ws",
-      headers: new Headers(),
-      identify: async () => ({ ...admission(), admitted: true, hasRandomId: false, ownId: false }),
-      renewed: (identity) => void it.channels.renewed(identity),
-    }, it.node.cluster.serving);
+    const expiry = expiryOf(
+      it,
+      () => ({ connectionId: "alice", expiresAt: it.node.clock.wallTime() + 1_000 }),
+    );
     const keepRenewing = async (pauseMs: number): Promise<void> => {
       for (let renewal = 0; renewal < 30; renewal++) {
         await it.sim.clock.advance(pauseMs);
@@ -321,6 +325,15 @@ describe("new credentials", () => {
       expect(it.sink.closedWith?.code).toBe(1011);
     },
   );
+
+  test("a client cannot keep its connectionId beyond the expiry by renewing as an anonymous visitor", async () => {
+    await using it = await world(() => true);
+    const expiry = expiryOf(it, () => ({}));
+    await it.sim.clock.advance(600);
+    expiry.message(encodeRenewal({}));
+    await it.sim.clock.advance(600);
+    expect(it.sink.closedWith?.code).toBe(4001);
+  });
 
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();

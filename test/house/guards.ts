@@ -320,6 +320,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a client that has lost the right `subscribe` is closed even if it renews its credentials faster than authorize answers",
   },
   {
+    harm: "a client keeps its connectionId after its credentials have expired",
+    file: "src/server/expiry.ts",
+    guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
+    instead: "",
+    testFile: "test/channel/rights.test.ts",
+    testName: "a client cannot keep its connectionId beyond the expiry by renewing as an anonymous visitor",
+  },
+  {
     harm: "one client blocks a node with requests for the members of a large channel",
     file: "src/server/client_channels.ts",
     guard: "this.#membersInTurn(textOf(data))",
