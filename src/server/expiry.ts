@@ -54,6 +54,9 @@ export class Expiry implements SocketEvents {
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
+  /** The sequence numbers of the latest renewal that was received, and of the latest that was accepted. */
+  #lastReceived = 0;
+  #lastAccepted = 0;
   #ended = false;
 
   constructor(
@@ -115,11 +118,13 @@ export class Expiry implements SocketEvents {
     const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
     for (const [name, value] of Object.entries(query)) renewed.searchParams.set(name, value);
+    const number = ++this.#lastReceived;
     const admission = await identify?.(new Request(renewed.href, { headers }));
-    if (this.#ended || !admission?.admitted) return;
+    if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;
     // The new credentials must be for the same client. Anonymous ones must not extend a signed-in connection.
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
+    this.#lastAccepted = number;
     this.#expiresAt = admission.expiresAt;
     this.#authorization.renewed(admission.identity);
     this.#timer?.cancel();

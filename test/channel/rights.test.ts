@@ -335,6 +335,20 @@ describe("new credentials", () => {
     expect(it.sink.closedWith?.code).toBe(4001);
   });
 
+  test("older credentials do not replace newer ones if authenticate accepts them later", async () => {
+    await using it = await world(() => false);
+    const old = Promise.withResolvers<Identity>();
+    const answers = [old.promise];
+    const expiry = expiryOf(it, () => answers.shift() ?? { connectionId: "alice", channels: { new: {} } });
+    await it.sim.clock.advance(800);
+    expiry.message(encodeRenewal({ token: "old" }));
+    expiry.message(encodeRenewal({ token: "new" }));
+    await it.sim.clock.advance(1);
+    old.resolve({ connectionId: "alice", channels: { old: {} } });
+    await it.sim.clock.advance(1);
+    expect([await it.members("old"), await it.members("new")]).toEqual([[], ["alice"]]);
+  });
+
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
