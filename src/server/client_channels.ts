@@ -18,6 +18,8 @@ interface Wish {
   presence: boolean;
   /** How many times the client has asked to subscribe. */
   requests: number;
+  /** The latest `info` that was granted. A renewal may change it while an older request is pending. */
+  info: unknown;
 }
 
 /** Handles one client's channel requests, such as subscribing and publishing. */
@@ -141,17 +143,18 @@ export class ClientChannels {
   }
 
   #wishFor(channel: string): Wish {
-    const wish = this.#subscribed.get(channel) ?? { presence: false, requests: 0 };
+    const wish = this.#subscribed.get(channel) ?? { presence: false, requests: 0, info: undefined };
     this.#subscribed.set(channel, wish);
     return wish;
   }
 
   async #enter(channel: string, wish: Wish): Promise<void> {
     const { presence } = wish;
-    const { info } = await this.#rights.check("subscribe", channel);
+    wish.info = (await this.#rights.check("subscribe", channel)).info;
     if (presence) await this.#rights.check("presence", channel);
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;
+    const { info } = wish;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
   }
 

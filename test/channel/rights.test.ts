@@ -349,6 +349,20 @@ describe("new credentials", () => {
     expect([await it.members("old"), await it.members("new")]).toEqual([[], ["alice"]]);
   });
 
+  test("a member keeps the info of its new credentials when an older request to subscribe finishes later", async () => {
+    const old = Promise.withResolvers<boolean>();
+    const answers = [old.promise];
+    await using it = await world(() => answers.shift() ?? true, {
+      channels: { "room:1": { info: "admin" } },
+    });
+    const subscribing = it.channels.subscribe("room:1", true);
+    await it.sim.clock.advance(1);
+    await it.sim.settle(it.channels.renewed({ channels: { "room:1": { info: "reader" } } }));
+    old.resolve(true);
+    await it.sim.settle(subscribing);
+    expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
+  });
+
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
