@@ -429,7 +429,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
         // exhaust memory.
         reply = withoutData(reply);
-        await new Promise<void>((resolve) => outbox.whenWritable(resolve));
+        await new Promise<void>((resolve) => outbox.whenReplyFits(resolve));
       }
       outbox.openRequests--;
     });

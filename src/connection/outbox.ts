@@ -230,11 +230,22 @@ export class Outbox implements Consumer {
     bounded = true,
   ): void {
     if (this.#state !== "open") return done("closed");
+    this.#accept(data, bytes, done, remainingMs, bounded);
+  }
+
+  #accept(
+    data: string | Bytes,
+    bytes: number,
+    done: Entry["done"],
+    remainingMs: number,
+    bounded: boolean,
+  ): void {
+    const state = this.#state;
     if (bounded && this.full) return this.#refuse(done);
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
     if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");
     // `makeRoom()` may have closed this outbox to free its memory.
-    if (!this.open) return done("closed");
+    if (this.#state !== state) return done("closed");
     this.#memory.add(heldBytes);
     const weight = bounded ? bytes + MESSAGE_OVERHEAD_BYTES : 0;
     const entry: Entry = { data, bytes, weight, done, expiresAt: Infinity, end: 0 };
@@ -248,7 +259,8 @@ export class Outbox implements Consumer {
     if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst();
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
-    if (room && this.#queue.size === 0) return this.#hand(entry);
+    // After `finish()`, nothing may wait in the queue, because `close()` would not send it.
+    if ((room || this.departing) && this.#queue.size === 0) return this.#hand(entry);
     entry.expiresAt = this.#clock.now() + remainingMs;
     this.#makeQueues();
     this.#queue.pushBack(entry);
@@ -257,14 +269,17 @@ export class Outbox implements Consumer {
   /**
    * Sends the reply to a request of an SDK client. Also works after `finish()`, because the client then still
    * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
-   * must then retry when `whenWritable()` calls its listener.
+   * must then retry when `whenReplyFits()` calls its listener.
    */
   sendReply(frame: Bytes): boolean {
     let isRefused = false;
-    if (this.#state !== "finished") {
-      this.send(frame, frame.byteLength, (outcome) => void (isRefused = outcome === "backpressure"));
-    } else if (this.#bufferedBytes < this.options.sinkBytesMax) this.#trySend(frame);
+    const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
+    if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true);
     return !isRefused;
+  }
+
+  get #takesReplies(): boolean {
+    return this.open || this.departing;
   }
 
   /**
@@ -289,6 +304,12 @@ export class Outbox implements Consumer {
    */
   whenWritable(listener: () => void): void {
     if (this.#state !== "open") return listener();
+    this.whenReplyFits(listener);
+  }
+
+  /** Like `whenWritable()`, but also waits for room if it is called after `finish()`. */
+  whenReplyFits(listener: () => void): void {
+    if (!this.#takesReplies) return listener();
     (this.#writableListeners ??= []).push(listener);
     // If the queue has room, the last message was refused because the memory for all clients was full. No
     // event reports that this memory is free again, so a timer calls `listener` after `SLOW_MS`. By then, the
@@ -362,7 +383,7 @@ export class Outbox implements Consumer {
   }
 
   #refuse(done: (outcome: SendOutcome) => void): void {
-    if (this.options.slowConsumer !== "close") return done("backpressure");
+    if (this.options.slowConsumer !== "close" || this.departing) return done("backpressure");
     this.retire();
     this.#counters.slowConsumers++;
     closeSink(this.sink, CLOSE.slowConsumer, "the client reads too slowly");

@@ -1,5 +1,11 @@
 import { describe, expect, test } from "bun:test";
-import { decodeToClient, encodePing, encodePong, encodeReply } from "../../src/client_protocol.ts";
+import {
+  decodeToClient,
+  encodeMessage,
+  encodePing,
+  encodePong,
+  encodeReply,
+} from "../../src/client_protocol.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { createCluster } from "../../src/create.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
@@ -235,6 +241,27 @@ describe("a node of the cluster", () => {
       { kind: "reply", number: 0, data: "short" },
       { kind: "reply", number: 1, data: { code: "too-large" } },
     ]);
+    await sim.stop();
+  });
+
+  test("a slow SDK client gets an answer to each request after its goodbye, with errors in place of the long replies that exceed its queue", async () => {
+    const sim = new SimCluster(9);
+    const node = await sim.node("a");
+    const sink = Object.assign(new FakeSink(node.clock, 1_000), { envelope: encodeMessage });
+    node.cluster.registerConnection("alice", {}, sink);
+    const leaving = node.cluster.shutdown();
+    await sim.clock.runUntil(() => sink.received.length === 1);
+    const long = "x".repeat(400_000);
+    for (const [number, data] of [long, long, long, long, "paid"].entries()) {
+      void node.cluster.reply("alice", sink, Promise.resolve(encodeReply(number, data)));
+      await sim.clock.advance(1);
+    }
+    await sim.settle(leaving);
+    const frames = sink.received.flatMap((data) => typeof data === "string" ? [] : [decodeToClient(data)]);
+    expect(frames.length).toBe(6);
+    expect(frames.slice(3)).toMatchObject([{ data: long }, { data: { code: "too-large" } }, {
+      data: "paid",
+    }]);
     await sim.stop();
   });
 
