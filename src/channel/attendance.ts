@@ -4,7 +4,7 @@ import type { Member } from "./contract.ts";
 
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
-  /** The person's most recent connection. Kept after that connection closes. */
+  /** While the person has no connection: the connection that was in the channel last. */
   member: Member;
   connections: number;
   /** The end of the grace period for reconnecting, in `Clock.now()` milliseconds. */
@@ -74,6 +74,7 @@ export class Attendance {
     const lostAt = now - this.#silentMsOf(place.member.nodeId);
     if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
     if (--person.connections > 0) return;
+    person.member = place.member;
     const leave = (): void => {
       this.#people.delete(place.person);
       this.#emit("leave", person.member);
@@ -116,7 +117,6 @@ export class Attendance {
     if (earlier !== key) person.connections++;
     person.absence?.cancel();
     person.absence = undefined;
-    person.member = member;
     return false;
   }
 }

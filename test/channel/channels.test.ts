@@ -408,6 +408,20 @@ describe("members", () => {
     expect(events).toEqual(["join ann", "leave ann"]);
   });
 
+  test("while a user may still reconnect, members() lists the connection that was lost, not one that was removed", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    room.on("leave", () => {});
+    for (const id of ["lost", "removed"]) {
+      a.connect(id, Infinity, { userId: "ann" });
+      await sim.settle(room.add(id));
+    }
+    await sim.settle(room.remove("removed"));
+    a.cluster.unregisterConnection("lost");
+    expect(await sim.settle(room.members())).toMatchObject([{ connectionId: "lost" }]);
+  });
+
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
