@@ -44,7 +44,10 @@ const userAudience = (userId: string): string => `u${userId}`;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
-  readonly directory: Pick<Directory, "localConnection" | "localConnections" | "lookup" | "resolve">;
+  readonly directory: Pick<
+    Directory,
+    "joining" | "localConnection" | "localConnections" | "lookup" | "resolve"
+  >;
   readonly router: Pick<ClusterRouter, "closeConnection">;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom">;
@@ -88,8 +91,6 @@ export class Channels {
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
   /** The SDK clients that get a `missed` frame as soon as their outbox has room. */
   readonly #lagging = new Set<Outbox>();
-  /** Resolves once this node has joined the cluster. Undefined from then on. */
-  #joining: Promise<void> | undefined;
 
   /** Must be called before the links start, because it registers services with them. */
   constructor(context: ChannelsContext) {
@@ -125,10 +126,7 @@ export class Channels {
 
   start(): void {
     this.#audiences.start();
-    this.#joining = this.#context.joined().then(() => {
-      this.#joining = undefined;
-      this.#audiences.joined();
-    }, () => {});
+    this.#context.joined().then(() => this.#audiences.joined(), () => {});
   }
 
   /** Whether this node has received the subscribers and members of all connected nodes. */
@@ -305,7 +303,7 @@ export class Channels {
    * started first waits until it has joined the cluster.
    */
   async #confirmed(name: string): Promise<void> {
-    if (this.#joining !== undefined) await this.#joining;
+    if (this.#context.directory.joining) await this.#context.joined();
     await this.#audiences.confirmed(channelAudience(name));
   }
 

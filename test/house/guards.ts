@@ -509,7 +509,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a subscriber on a node that has just started misses publications",
     file: "src/channel/channels.ts",
-    guard: "if (this.#joining !== undefined) await this.#joining;",
+    guard: "if (this.#context.directory.joining) await this.#context.joined();",
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName: "a subscriber on a node that has just started gets what is published after add() has resolved",
