@@ -36,7 +36,8 @@ export type StreamDelivery =
 export interface StreamProgress {
   /**
    * How many bytes the node has handed to its kernel for the client. For a framed stream: how many bytes the
-   * client's application has read. With several connections, `bytes` and `chunks` refer to the slowest one.
+   * client's application has read. For a stream that is delivered as one message: how many bytes the client's
+   * node has collected. With several connections, `bytes` and `chunks` refer to the slowest one.
    */
   readonly bytes: number;
   readonly chunks: number;
@@ -52,7 +53,8 @@ export interface StreamResult {
   readonly outcome: Outcome;
   /**
    * How many bytes have arrived. If the caller has given up or the client's node was lost, this is only the
-   * last progress that the client's node has reported.
+   * last progress that the client's node has reported. For a stream that is delivered as one message, the client
+   * may then have received none of these bytes.
    */
   readonly bytes: number;
   readonly chunks: number;

@@ -148,6 +148,21 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
+  test("the result of an aborted `message` stream counts the bytes that the node has collected, although the client gets none", async () => {
+    const world = await StreamWorld.of(1);
+    const sink = world.a.connect("plain");
+    await world.ready();
+    const controller = new AbortController();
+    const stream = world.a.cluster.openStream("plain", {
+      signal: controller.signal,
+      onProgress: () => controller.abort(),
+    });
+    await world.run(stream.getWriter().write(new Uint8Array(65_536)));
+    expect(await world.run(stream.result)).toMatchObject({ outcome: "timeout", bytes: 65_536 });
+    expect(sink.received).toEqual([]);
+    await world.expectNothingLeft();
+  });
+
   test("a call that sends a stream ends at once when its signal is aborted, even while the call looks for the client, waits for the client to read, or waits for the client's confirmation", async () => {
     const world = await StreamWorld.of(2);
     world.b.connect("stopped", 0);
