@@ -311,6 +311,23 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a client cannot postpone a refusal indefinitely by saving up credential renewal requests",
   },
   {
+    harm: "a client with short-lived credentials stays in a forbidden channel while authorize is slow",
+    file: "src/server/client_rights.ts",
+    guard: "now() > deadline",
+    instead: "now() > Infinity",
+    testFile: "test/channel/rights.test.ts",
+    testName:
+      "a client that has lost the right `subscribe` is closed even if it renews its credentials faster than authorize answers",
+  },
+  {
+    harm: "a client keeps its connectionId after its credentials have expired",
+    file: "src/server/expiry.ts",
+    guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
+    instead: "",
+    testFile: "test/channel/rights.test.ts",
+    testName: "a client cannot keep its connectionId beyond the expiry by renewing as an anonymous visitor",
+  },
+  {
     harm: "one client blocks a node with requests for the members of a large channel",
     file: "src/server/client_channels.ts",
     guard: "this.#membersInTurn(textOf(data))",
@@ -492,7 +509,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a subscriber on a node that has just started misses publications",
     file: "src/channel/channels.ts",
-    guard: "if (this.#joining !== undefined) await this.#joining;",
+    guard: "if (this.#context.directory.joining) await this.#context.joined();",
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName: "a subscriber on a node that has just started gets what is published after add() has resolved",
@@ -567,7 +584,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "an action is allowed if authorize throws",
     file: "src/server/client_rights.ts",
-    guard: 'throw refuse("handler-failed", "the server could not decide whether you may do this");',
+    guard: "throw this.#failure(action, name, thrown);",
     instead: "return {};",
     testFile: "test/channel/clients.test.ts",
     testName: "a client gets an error when authorize throws, and can try again",
