@@ -17,7 +17,7 @@ import { clientBundle } from "./client_bundle.ts";
 /** The ports that the servers use. Behind a load balancer, all servers would have the same address. */
 const PORTS = (process.env["PORTS"] ?? "8080 8081 8082").split(" ");
 const port = process.argv[2] ?? PORTS[0];
-/** A secret that only the servers know, to recognize each other and to sign the cookies of users. */
+/** The servers use this secret to authenticate each other and to sign the users' cookies. */
 const SECRET = process.env["SECRET"] ?? "replace this text before others can reach your servers";
 
 const cluster = createCluster({

@@ -36,7 +36,7 @@ export type ParsedFlags =
   /** `message` is one line that names the flag or variable and says what is wrong with it. */
   | { readonly kind: "wrong"; readonly message: string };
 
-/** A type of value, and how it is read from text. */
+/** The type of a flag's value, with its parser. */
 interface Kind<Value> {
   readonly placeholder: string;
   /** The text that follows "--flag must be" in error messages. */
@@ -49,7 +49,7 @@ interface Flag<Name extends keyof NodeSettings> {
   readonly name: Name;
   readonly kind: Kind<Exclude<NodeSettings[Name], undefined>>;
   readonly help: string;
-  /** Another variable, which is read when the flag's own variable is not set. */
+  /** A fallback environment variable, read when the flag's own variable is not set. */
   readonly alsoEnv?: string;
 }
 

@@ -143,8 +143,8 @@ function say(level: string): Logger["info"] {
 }
 
 /**
- * On a terminal, lets Deno ask for access to the network. Without a terminal, prints the right command and
- * exits.
+ * Checks Deno's network permission, and prompts for it on a terminal. If it is not granted, prints a command
+ * line with the required flags and exits.
  */
 async function askForNetwork({ permissions, stdin }: typeof Deno, file: string): Promise<void> {
   const network = { name: "net" } as const;

@@ -42,7 +42,8 @@ const options = {
     noEmit: false,
     rewriteRelativeImportExtensions: true,
     allowImportingTsExtensions: false,
-    // An old Node must be able to parse the package, so that it can show the error about its version.
+    // Old Node versions must be able to parse the package, or users would get a syntax error instead of the
+    // message that their Node is too old.
     target: "es2022",
     rootDir: ".",
     outDir: "dist",

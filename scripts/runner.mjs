@@ -15,7 +15,8 @@ import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
 
 /**
- * The concurrency limit, applied separately to test files that start processes and to all other test files.
+ * How many test processes run at once in a full run. Other runs use twice as many: half of them prefer the
+ * files that start runtimes themselves (`isMixed`), and half prefer the other files.
  */
 const JOBS = Math.min(2, availableParallelism());
 /** Maximum number of files that one process runs. */
@@ -118,8 +119,8 @@ function commandFor(runtime, files, junitFile) {
 }
 
 /**
- * Returns `{ startedAt, tests, running }` for each file that the process has begun to run, in order. `running` is
- * the name of a test that has started and not ended. Bun does not report such a test.
+ * Returns `{ startedAt, tests, running }` for each file that the process has begun to run, in order.
+ * `running` is the name of a test that has started and not ended. On Bun, `running` is never set.
  */
 function readFiles(runtime, folder, startedAt) {
   try {

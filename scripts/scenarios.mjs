@@ -5,9 +5,10 @@ import { runsOnOne, testFiles } from "./runner.mjs";
 
 /**
  * The scenarios of `npm run verify -- NAME`. `claim` says what a scenario checks, and `files` are its test
- * files. They run on all runtimes and with their full number of rounds, unless the scenario is `reduced`. The
- * tests report measurements with `report()` in test/support/measure.ts. A scenario that `needs`
- * an environment variable only runs if the variable is set or the scenario is named.
+ * files. The files run on all runtimes. They run their full number of rounds unless the scenario is
+ * `reduced`. The tests report measurements with `report()` in test/support/measure.ts. A scenario that
+ * `needs` an environment variable only runs if the variable is set or the scenario is named on the command
+ * line.
  */
 export const scenarios = {
   runtimes: {

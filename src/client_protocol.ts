@@ -14,20 +14,21 @@
  *                                                        replies to what it has sent, closes the socket, and
  *                                                        connects to `redirect`, or, if that is null, to any
  *                                                        URL that it knows
- *   pong       7                                         node → client: answers a ping, or shows that the node
- *                                                        is alive while it does not read pings
+ *   pong       7                                         node → client: answers a ping. Also sent as a
+ *                                                        heartbeat while the node has paused reading
  *   renew      8                                         the client's authorization expires soon: the client
  *                                                        answers with a `renewal`
- *   long       9 | bytes u32                             a long message follows, during which the node is silent
+ *   long       9 | bytes u32                             a long message follows: the client extends its
+ *                                                        heartbeat timeout to allow for the transfer
  *   publication 10 | format u8 | time u48 | origin u48 | number u48 | channel | connectionId | userId | payload
- *                                                        a message to many clients: see `PublicationHead`. Each
- *                                                        of the three texts follows its length u16. The ids are
+ *                                                        a message to many clients: see `PublicationHead`.
+ *                                                        Each string has a u16 length prefix. The ids are
  *                                                        empty if a server has published the message
  *   removed   11 | channel                               the client is no longer subscribed to the channel,
  *                                                        and must not subscribe again by itself
  *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel
- *   missed    13                                         the node could not reach another node for a while, so the
- *                                                        client may have missed publications
+ *   missed    13                                         the client may have missed publications or presence
+ *                                                        events, although it stayed connected
  *   credit    16 | stream u32 | bytes u48 | chunks u48   client → node: how much of the stream was read
  *   cancel    17 | stream u32 | reason                   client → node: the client does not want the rest
  *   finished  18 | stream u32                            client → node: the stream arrived whole
@@ -111,13 +112,13 @@ export const DATA_HEADER_BYTES = 5;
 /** The maximum size of the reason in a `cancel` message, in bytes. */
 export const CANCEL_REASON_BYTES_MAX = 1_024;
 /**
- * The maximum size of a `renewal` message, in bytes. The server puts the parameters of this message into a
- * URL, and it does not accept longer URLs.
+ * The maximum size of a `renewal` message, in bytes. Its parameters become part of a URL, so it has the same
+ * limit as a URL.
  */
 const RENEWAL_BYTES_MAX = 16_384;
 /** A message with more bytes than this is announced by a `long` message. */
 export const LONG_BYTES = 262_144;
-/** The length of `ClientRequest.sender` in bytes. */
+/** The length of `Request.sender` in bytes. */
 export const SENDER_BYTES = 12;
 const END_BYTES = 15;
 const CREDIT_BYTES = 17;
@@ -226,8 +227,8 @@ export type ToClient =
     readonly connectionId: string;
     readonly nodeId: string;
     /**
-     * The maximum size of a message, request or reply that the node accepts, in bytes. NaN if the node omits
-     * it.
+     * The maximum size of a message, request or reply that the node accepts, in bytes. NaN if the `hello`
+     * frame states no limit.
      */
     readonly messageBytesMax: number;
   }
@@ -257,8 +258,8 @@ export type FromClient =
   | { readonly kind: "finished"; readonly stream: number };
 
 /**
- * Returns the maximum size of a WebSocket message from an SDK client, in bytes. `messageBytesMax` is the
- * limit for the application's messages, to which the client adds a header. A `renewal` may be even longer.
+ * Returns the maximum size of a WebSocket message from an SDK client, in bytes: the application's limit
+ * (`messageBytesMax`) plus a request header, but at least enough for a `renewal` message.
  */
 export function sdkMessageBytesMax(messageBytesMax: number): number {
   return Math.max(REQUEST_HEADER_BYTES + messageBytesMax, RENEWAL_BYTES_MAX);
@@ -300,8 +301,8 @@ export function withoutData(reply: Bytes): Bytes {
 }
 
 /**
- * Calls the application's `handler` of a request and returns the data of the reply. If the handler fails,
- * calls `failed` with its error, and returns only the error `handler-failed`. Without a handler, returns the
+ * Calls the application's `handler` of a request and returns the data of the reply. If the handler throws,
+ * passes the error to `failed` and returns a generic `handler-failed` error. Without a handler, returns the
  * error `unsupported`.
  */
 export async function replyOf(
@@ -400,8 +401,8 @@ export function encodeLong(bytes: number): Bytes {
 }
 
 /**
- * Returns the beginning of a `publication`. The payload must follow it. The node that publishes a message
- * encodes this once for the clients of all nodes.
+ * Encodes a `publication` frame without its payload. The publishing node does this once, and all nodes send
+ * the same bytes to their clients.
  */
 export function encodePublicationHead(
   { origin, number, channel, info }: PublicationHead,
@@ -553,7 +554,7 @@ export function encodePing(): Bytes {
   return headed(KIND.ping);
 }
 
-/** Whether `frame` is a ping. `decodeFromClient` decodes all other frames. */
+/** Whether `frame` is a ping. Check this first, because `decodeFromClient` rejects pings. */
 export function isPing(frame: Bytes): boolean {
   return frame[0] === KIND.ping && frame.byteLength === 1;
 }
@@ -612,8 +613,8 @@ function withText(head: Bytes, text: string): Bytes {
 }
 
 /**
- * Encodes a frame: `kind`, `number`, the rest of the header, and `data`. The last byte of the header is the
- * format of `data`.
+ * Encodes a request or reply frame. Writes `kind`, `number`, the format (the last header byte) and `data`.
+ * The caller fills in any other header fields.
  */
 function withData(kind: number, headerBytes: number, number: number, data: string | Uint8Array): Bytes {
   const payload = typeof data === "string" ? utf8(data) : data;

@@ -30,8 +30,8 @@ import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from ".
 export type ServableCluster = ClusterManager & { readonly serving: Serving };
 
 /**
- * Creates a node. Call `serve(cluster, …)` to open its port and `cluster.start()` to join the other nodes.
- * Where the runtime cannot listen, the node is a guest: see `ClusterOptions.guest`.
+ * Creates a node. Call `serve(cluster, …)` to open its port and `cluster.start()` to join the other nodes. On
+ * a runtime that cannot open a port, the node joins as a guest: see `ClusterOptions.guest`.
  *
  * @throws FlotillaError `invalid-option`, which names the option and its value.
  */
@@ -69,8 +69,8 @@ export function raftNode(
   const { nodeId, clock, random, logger, dataDir, witness } = options;
   const isRedisWitness = witness?.includes("//") === true;
   const openStorage = async (hasFailed: boolean): Promise<RaftStorage> => {
-    // Loads the package for Redis now, so that the start fails if it is missing. If the connection to Redis
-    // fails later, the node only logs that and tries again.
+    // Loads node-redis now, so that a missing package makes `start()` fail. Later, the error would look like
+    // a failed connection to Redis, which the node only logs and retries.
     if (isRedisWitness) await loadRedis();
     if (dataDir === undefined) return new MemoryRaftStorage(random);
     const { openSqliteStorage } = await import("./raft/storage/sqlite.ts");
@@ -100,7 +100,8 @@ export function witnessNode(links: ClusterLinks, options: ResolvedOptions): Witn
 }
 
 /**
- * Returns the known nodes, or the number of nodes, expected to bootstrap a new cluster. Excludes the witness.
+ * Returns which nodes must be present to bootstrap a new cluster: a count if `bootstrapExpect` is set,
+ * otherwise a list of nodes that excludes the witness.
  */
 export function expectedNodes(transport: ClusterTransport, options: ResolvedOptions): Expectation {
   const { nodeId: self, nodes, bootstrapExpect: count, witness } = options;
@@ -124,7 +125,8 @@ function isLister(transport: ClusterTransport): transport is ClusterTransport & 
 }
 
 /**
- * Makes `cluster` usable with `serve` and `flotillaRoutes`. Call this for a cluster that was wired by hand.
+ * Makes `cluster` usable with `serve` and `flotillaRoutes`. Call this for a cluster that was not created by
+ * `createCluster()`.
  */
 export function servable(
   cluster: ClusterManager,
@@ -151,8 +153,9 @@ export function servable(
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       address.usesTls = forNodes.usesTls;
-      // Other nodes must dial `forNodes.port` if the option `nodePort` is 0 or is the port for clients. Any
-      // other `nodePort` is kept, because it may be the port of a proxy in front of this node.
+      // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
+      // actually listens for peers. Any other `nodePort` is kept, because it may be the port of a proxy in
+      // front of this node.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },
@@ -160,7 +163,10 @@ export function servable(
   return Object.assign(cluster, { serving });
 }
 
-/** The URL at which other nodes reach this one. With port 0, it is only known when the node listens. */
+/**
+ * The URL at which other nodes reach this one. If `nodePort` is 0, the port is unknown until the node
+ * listens.
+ */
 export class OwnAddress {
   readonly #host: string;
   readonly #given: string | undefined;

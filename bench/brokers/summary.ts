@@ -22,7 +22,7 @@ export interface BrokerResult extends Provenance {
 const RAW_SHARE = 0.8;
 const SOCKET_IO_TIMES = 5;
 const SOCKET_IO = "socket.io redis";
-/** The plain publish/subscribe ("raw") to which each contender is compared. */
+/** Each contender's baseline: plain ("raw") publish/subscribe through a broker. */
 const RAW: Readonly<Record<string, string>> = {
   "redis": "raw redis",
   "redis unsealed": "raw redis",
@@ -34,8 +34,8 @@ const RAW: Readonly<Record<string, string>> = {
   "hybrid": "raw rabbitmq",
 };
 /**
- * The contenders for which a performance aim is set. The other contenders have none, because an HTTP or
- * WebSocket gateway slows them down.
+ * The contenders that have a throughput aim. Flotilla has no aim where it reaches the broker through an HTTP
+ * or WebSocket gateway, because the gateway limits the speed.
  */
 const AIMED: readonly string[] = ["redis", "redis unsealed", "rabbitmq", "hybrid"];
 

@@ -90,7 +90,7 @@ async function beSender(): Promise<void> {
   await serveCommands({}, { cpuMs, batches: inWindow(batch) }, async () => void await cluster.shutdown());
 }
 
-/** Runs the bare loop, which sends as fast as the sockets accept data. */
+/** Runs the baseline: a server that sends to its own sockets in a loop, as fast as they accept data. */
 async function beBare(): Promise<void> {
   const sockets = new Map<string, ServerEnd>();
   const server = await serveBare({

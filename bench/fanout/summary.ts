@@ -16,7 +16,7 @@ export interface RuntimeResult extends Provenance {
   readonly rounds: Readonly<Record<string, Readonly<Record<Contender, readonly Round[]>>>>;
 }
 
-/** The target delivery rate, as a fraction of the bare loop's rate. */
+/** The aim for the delivery rate, as a fraction of the bare loop's rate. */
 export const BARE_SHARE_AIM = 0.8;
 
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;

@@ -44,7 +44,7 @@ const cluster = createCluster({
   nodes,
   dev: true,
   channels: { "*": { presence } },
-  // Each connection is in many channels here, so that the memory for connections hardly matters.
+  // A few connections join many channels each, so that the measured memory is mostly that of memberships.
   connectionChannelsMax: 1_000_000,
 });
 const listener = await serve(cluster, { port: 0 });

@@ -18,9 +18,9 @@ export interface RuntimeResult extends Provenance {
   readonly presence: Measured;
 }
 
-/** A node's memory budget per remote channel member, in bytes. */
+/** The aim for a node's memory usage per remote channel member, in bytes. */
 const MEMBERSHIP_BYTES_AIM = 300;
-/** The target number of joins per second. A join counts once it has been replicated to all nodes. */
+/** The aim for joins per second. A join counts once it has been replicated to all nodes. */
 const PER_SECOND_AIM = 50_000;
 
 export function table(results: readonly RuntimeResult[]): string {

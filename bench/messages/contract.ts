@@ -46,8 +46,8 @@ export interface Setup {
   /** The URL of Redis, or null if Redis is not installed. */
   readonly redisUrl: string | null;
   /**
-   * The URLs of the same Redis over HTTP, of RabbitMQ, and of the same RabbitMQ over WebSockets. Only set in
-   * the benchmark `brokers`.
+   * The URLs of Redis's HTTP gateway, of RabbitMQ, and of RabbitMQ's WebSocket gateway. Only set in the
+   * benchmark `brokers`.
    */
   readonly redisHttpUrl?: string;
   readonly rabbitMqUrl?: string;
@@ -61,7 +61,7 @@ export function connectionIdsOf(count: number): string[] {
 
 /** The sender's measurements at full throughput. */
 export interface ThroughputRun {
-  /** How many messages were answered. */
+  /** How many messages were reported as delivered. */
   readonly messages: number;
   readonly ms: number;
   /** The processor time that the sender used. */

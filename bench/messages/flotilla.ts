@@ -38,8 +38,8 @@ function rabbitMq(url: string | undefined): Options {
 
 function contender(optionsFor: (setup: Setup) => Options): Contender {
   /**
-   * Adds a cluster name that is unique for these options. All contenders share the brokers, so they must not
-   * join the same cluster.
+   * Adds a cluster name that is unique for these options. The contenders share the brokers, so with the same
+   * name they would form one cluster.
    */
   const named = (setup: Setup): Options => {
     const options = optionsFor(setup);

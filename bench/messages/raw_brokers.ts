@@ -38,7 +38,8 @@ export const rawRedis: Contender = over("redis", async ({ redisUrl }) => {
 });
 
 export const rawRabbitMq: Contender = over("rabbitmq", async ({ rabbitMqUrl = "" }) => {
-  // The client passes these options to the socket, but its types only allow TLS options.
+  // `AMQPClient` passes `noDelay` on to the socket. The cast is needed because the parameter's type allows
+  // only TLS options.
   const client = new AMQPClient(`${rabbitMqUrl}?frameMax=${FRAME_BYTES_MAX}`, { noDelay: true } as object);
   await client.connect();
   const channel = await client.channel();

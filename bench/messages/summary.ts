@@ -4,8 +4,8 @@ import type { Provenance } from "../support/results.ts";
 import type { Plan, Round } from "./trial.ts";
 
 /**
- * All rounds with the sender on one runtime and the owner on another. The compared libraries take turns, so
- * their rounds with the same index are comparable.
+ * All rounds for one runtime pair (sender and owner). Contenders take turns, so rounds with the same index
+ * are comparable.
  */
 export interface PairResult extends Provenance {
   /** The runtimes of sender and owner: `node > bun`, or only `bun` if they are the same. */

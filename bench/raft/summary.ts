@@ -28,8 +28,8 @@ export interface RaftResults {
 }
 
 /**
- * The target failover times, from killing the leader to the next accepted proposal. For comparison: etcd 3.4
- * took 312 ms (median) and 432 ms (maximum) on a comparable machine, with an election timeout of 150 ms.
+ * The aims for the failover time, from killing the leader to the next accepted proposal. For comparison: etcd
+ * 3.4 took 312 ms (median) and 432 ms (maximum) on a comparable machine, with an election timeout of 150 ms.
  */
 const GAP_P50_AIM_MS = 320;
 const GAP_MAX_AIM_MS = 600;

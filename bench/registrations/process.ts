@@ -23,7 +23,7 @@ export interface Usage {
 }
 
 export interface Drop {
-  /** When all routes of the removed node were deleted, in milliseconds since the Unix epoch. */
+  /** When this node finished deleting the stopped node's routes, in milliseconds since the Unix epoch. */
   readonly at: number;
   /**
    * The longest time for which this node's event loop was blocked. Measured from just before the other node
@@ -77,8 +77,8 @@ await serveCommands(`ws://127.0.0.1:${listener.port}`, {
 });
 
 /**
- * Pads `beginning` to 36 characters. Creates a flat string: a concatenated one would be a rope that retains
- * its parts.
+ * Pads `beginning` to 36 characters. Avoids concatenation, because the engine would keep the concatenated
+ * parts in memory (as a rope).
  */
 function idOf(beginning: string): string {
   const codes: number[] = [];

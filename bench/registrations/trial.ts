@@ -30,8 +30,8 @@ export interface Round {
 export interface Million {
   readonly routes: number;
   /**
-   * The time until every node knew all connections. The first node registers its third alone, the other two
-   * then register theirs at the same time.
+   * The time until every node knew all connections. Each node registers a third of them: the first node
+   * alone, then the other two concurrently.
    */
   readonly seconds: number;
   /** Each node's heap usage per route, in bytes. A node's local connections also count as routes. */
@@ -89,7 +89,7 @@ export async function million(runtimes: ThreeRuntimes, routes: number): Promise<
     Drop[]
   >;
   const left = Date.now();
-  // Do not wait for the process to end yet: the other nodes remove its routes before that.
+  // Await the exit later: the other nodes remove the third node's routes before its process ends.
   const ended = third[Symbol.asyncDispose]();
   const drops = await hear;
   await ended;

@@ -63,7 +63,7 @@ const ARRIVAL_MS_MAX = 30_000;
 const POLL_MS = 1;
 /** Each message starts with its publication timestamp, in microseconds since the Unix epoch. */
 const TIME_DIGITS = 16;
-/** The frames of Socket.IO have a few characters before the text: `42["m","`. */
+/** The length of `42["m","`, which precedes the text in each Socket.IO frame. */
 const SOCKET_IO_PREFIX = 8;
 const now = calibratedClock();
 
@@ -119,8 +119,8 @@ async function beClients(order: ClientsOrder): Promise<void> {
   });
 
   /**
-   * Waits until every client has received `publications` more messages. `before` is the initial arrival
-   * count.
+   * Waits until every client has received `publications` more messages. `before` is the value of `arrived`
+   * before they were published.
    */
   const arrivedAll = (before: number, publications: number): Promise<void> =>
     until(() => arrived - before >= publications * clients, () => {
@@ -183,7 +183,7 @@ function answerSocketIo({ kept }: RawFrame, socket: RawSocket | undefined): bool
   return kept[0] === message;
 }
 
-/** Returns a text frame. Clients must mask their frames, and this mask is zero. */
+/** Encodes a text frame. Clients must mask their frames, and an all-zero mask leaves the text unchanged. */
 function masked(text: string): Uint8Array<ArrayBuffer> {
   const bytes = new TextEncoder().encode(text);
   return Uint8Array.of(0x81, 0x80 + bytes.byteLength, 0, 0, 0, 0, ...bytes);

@@ -17,10 +17,13 @@ export interface RuntimeResult extends Provenance {
   readonly rounds: Readonly<Record<string, Readonly<Partial<Record<Contender, readonly Round[]>>>>>;
 }
 
-/** The target delivery rates, as fractions of the bare loop's rate. */
+/**
+ * The aims for the delivery rate, as fractions of the bare loop's rate. The first applies to single
+ * publications, the second to several publications per turn of the event loop.
+ */
 const BARE_SHARE_AIM = 0.9;
 const BARE_SHARE_AIM_IN_TURNS = 1;
-/** The target delivery rate, as a multiple of Socket.IO's rate. */
+/** The aim for the delivery rate, as a multiple of Socket.IO's rate. */
 const SOCKET_IO_AIM = 3;
 
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;

@@ -13,8 +13,8 @@ export type Delivery = "chunks" | "framed" | "message";
 
 export const CHUNK_BYTES = 65_536;
 /**
- * The length of a stream that the client receives as one message. Larger amounts of data are sent as several
- * such streams, one after another.
+ * The length of each stream in the delivery mode `message`, where a whole stream arrives as one message.
+ * Larger amounts of data are sent as several such streams, one after another.
  */
 export const MESSAGE_BYTES: number = 8 * 1_048_576;
 /**
@@ -26,7 +26,7 @@ export const SMALL_BYTES = 200;
 export interface Source {
   /** Sends a stream. Resolves when the stream is reported as delivered, or when `signal` has aborted it. */
   stream(connectionId: string, bytes: number, delivery: Delivery, signal: AbortSignal): Promise<void>;
-  /** Sends one small message to the same client. */
+  /** Sends one small message to a client that is receiving a stream. */
   message(connectionId: string, payload: Bytes): Promise<void>;
   stop(): Promise<void>;
 }

@@ -141,7 +141,7 @@ async function growthOf(pair: Pair, contender: Contender, each: MemoryCase): Pro
   const { delivery, share, streams, bytesPerSecond, stopAfterMs } = each;
   await using trial = await Trial.start({ ...pair, contender, clients: streams, bytesPerSecond });
   const streamBytes = Math.ceil(bytes * share / CHUNK_BYTES) * CHUNK_BYTES;
-  // The relay supports only the delivery `chunks`.
+  // The relay supports only the delivery mode `chunks`.
   const order = { delivery: contender === "relay" ? "chunks" : delivery, bytes: streamBytes } as const;
   return await trial.growth({ ...order, streams, stopAfterMs });
 }

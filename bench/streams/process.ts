@@ -34,7 +34,7 @@ export interface StreamOrder {
 
 /** The source's measurements. */
 export interface Streamed {
-  /** The time from the start of the streams until the source has the results of all of them. */
+  /** The time from the start of the streams until all of them have finished at the source. */
   readonly ms: number;
   /** How many small messages were sent. */
   readonly messages: number;
@@ -47,7 +47,7 @@ export interface Reception {
   readonly arrivalMsP99: number;
 }
 
-/** How long the last bytes may take to arrive after the source has its result. */
+/** How long the last bytes may take to reach the clients after the streams have finished at the source. */
 const ARRIVAL_MS_MAX = 20_000;
 const POLL_MS = 1;
 

@@ -40,7 +40,7 @@ export function serveBare(handlers: ServerHandlers, idleTimeoutS: number = NEVER
   return Bun !== undefined ? serveOnBun(handlers, idleTimeoutS) : serveOnNode(handlers);
 }
 
-/** Returns how many bytes were sent but not yet handed to the kernel. */
+/** Returns how many bytes the socket has queued and not yet handed to the kernel. */
 export function bufferedBytes(socket: ServerEnd): number {
   return "bufferedAmount" in socket ? socket.bufferedAmount : socket.getBufferedAmount();
 }

@@ -9,7 +9,7 @@ interface Person {
   connections: number;
   /** The end of the grace period for reconnecting, in `Clock.now()` milliseconds. */
   awaitedUntil: number;
-  /** Runs while the person has no connection, and emits `leave` when it fires. */
+  /** The timer that emits `leave` when the grace period ends. Set only while the person has no connection. */
   absence: Timer | undefined;
 }
 
@@ -70,7 +70,8 @@ export class Attendance {
     if (place === undefined || person === undefined) return;
     this.#places.delete(connectionId);
     const now = this.#clock.now();
-    // A node failure is detected late, so a connection that was lost after it may have set a later deadline.
+    // If the connection's node failed, the grace period counts from when that node went silent. Another
+    // connection of this person may have closed since then, so keep the later deadline.
     const lostAt = now - this.#silentMsOf(place.member.nodeId);
     if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
     if (--person.connections > 0) return;
@@ -100,7 +101,7 @@ export class Attendance {
     this.#places.clear();
   }
 
-  /** Returns whether the person is new to the channel. */
+  /** Adds or updates a connection. Returns true if the person it belongs to is new to the channel. */
   #came(member: Member): boolean {
     const { connectionId } = member;
     const key = personOf(member);

@@ -54,7 +54,7 @@ export class Audiences {
   readonly #memberClaims: Claims;
   readonly #presence: Presence;
   readonly #memberReplication: Replication;
-  /** The incarnations of the nodes that this node can no longer reach, by nodeId. */
+  /** Maps the nodeId of each unreachable node to its incarnation, an id that changes on every restart. */
   readonly #unreachable = new Map<string, string>();
   /**
    * Called when an unreachable node is back without having restarted. That node and this one have missed each
@@ -63,7 +63,7 @@ export class Audiences {
   onReunion: () => void = () => {};
   #lastNumber = 0;
 
-  /** Must be called before the links start, because it registers services with them. */
+  /** Registers services with `links`, so it must run before `links` is started. */
   constructor({ links, clock, random, logger, options }: AudiencesContext) {
     this.#clock = clock;
     this.#options = options;
@@ -100,7 +100,10 @@ export class Audiences {
     });
   }
 
-  /** Counts the entries of the tables again, like `Directory.verify`. Returns how many counts were wrong. */
+  /**
+   * Runs one step of recounting both replicated tables, like `Directory.verify`. Returns how many stored
+   * counts this step corrected.
+   */
   verify(): number {
     return this.#subscriptionClaims.verify() + this.#memberClaims.verify();
   }
@@ -112,7 +115,7 @@ export class Audiences {
     return this.#replication.stats.repairs + this.#memberReplication.stats.repairs;
   }
 
-  /** Whether this node has received the claims of all connected peers. */
+  /** Whether this node has received the subscriptions and channel members of all connected peers. */
   get synced(): boolean {
     for (const each of [this.#replication, this.#memberReplication]) {
       for (const { synced } of each.receivers()) if (!synced) return false;
@@ -153,8 +156,8 @@ export class Audiences {
   }
 
   /**
-   * Returns the nodes that have connections or listeners in an audience. Also returns the nodes that have not
-   * sent their part of the table yet, because they may have subscribers too.
+   * Returns the nodes that have connections or listeners in an audience. Also returns the nodes whose
+   * subscriptions this node has not received yet, because they may have subscribers too.
    */
   nodesOf(audience: string): string[] {
     const nodeIds = new Set(this.#subscriptionClaims.table.ownersOf(audience));
@@ -170,7 +173,7 @@ export class Audiences {
     return this.#subscriptionClaims.table.ids(prefix, after, limit);
   }
 
-  /** Returns a channel's members, or undefined unless the channel has `presence` enabled. */
+  /** Returns an object for listing and watching a channel's members, or undefined if `presence` is off. */
   presenceOf(channel: string): ChannelPresence | undefined {
     const { presence = false, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT } = this.#optionsOf(channel);
     if (!presence) return undefined;
@@ -182,8 +185,7 @@ export class Audiences {
 
   /**
    * Adds a connection of this node to an audience. If the connection is already a member, updates its userId
-   * and, if `newInfo` is given, its `info`. Throws `backpressure` if the connection belongs to too many
-   * audiences.
+   * and, if `newInfo` is given, its `info`. Throws `backpressure` if the connection is in too many channels.
    */
   join(audience: string, connection: LocalConnection, newInfo: string | undefined): void {
     const { connectionId, details, outbox } = connection;
@@ -205,7 +207,8 @@ export class Audiences {
 
   /**
    * Removes a connection of this node from an audience. `isFinal` is true if the connection was explicitly
-   * removed, and false if it has closed. Returns false if the connection did not belong to the audience.
+   * removed, and false if it has closed or its userId has changed. Returns false if the connection did not
+   * belong to the audience.
    */
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);

@@ -37,7 +37,8 @@ export class ChannelRequests {
   /** Calls the handler `name` of a node, which may be this one. */
   async call(nodeId: string, name: string, args: unknown, options?: NodeRequestOptions): Promise<unknown> {
     if (nodeId === this.#nodeId) {
-      // The caller may be a listener of `join` or `leave`. The change that caused the event must finish first.
+      // Defer the handler: if the caller is a `join` or `leave` listener, the membership change that
+      // triggered the event is still in progress.
       await Promise.resolve();
       return await this.#handlers[name]?.(args);
     }

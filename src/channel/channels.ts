@@ -67,7 +67,7 @@ export interface SubscribeOptions extends MemberOptions {
 
 interface PageQuery {
   readonly audience: string;
-  /** Lists only subscriptions whose `number` is higher than this. */
+  /** The cursor. Each node numbers its subscriptions in order, and the page starts after this number. */
   readonly after: number;
 }
 
@@ -86,12 +86,12 @@ export class Channels {
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   /** The SDK clients that receive `join` and `leave` events, keyed by channel. */
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
-  /** The SDK clients that get a `missed` frame as soon as their outbox has room. */
+  /** The full outboxes that dropped a notification. Each gets a `missed` frame as soon as it has room. */
   readonly #lagging = new Set<Outbox>();
   /** Resolves once this node has joined the cluster. Undefined from then on. */
   #joining: Promise<void> | undefined;
 
-  /** Must be called before the links start, because it registers services with them. */
+  /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
@@ -136,13 +136,13 @@ export class Channels {
     return this.#audiences.synced;
   }
 
-  /** Stops waiting for answers of other nodes. Later publications reject with `not-running`. Idempotent. */
+  /** Stops waiting for replies from other nodes. Later publications reject with `not-running`. Idempotent. */
   stop(): void {
     this.#publisher.stop();
     this.#requests.stop();
   }
 
-  /** Cancels all timers. Must be called after the last session has ended. */
+  /** Cancels all timers. Must be called after all sessions with other nodes have ended. */
   end(): void {
     for (const { stop } of this.#feeds.values()) stop();
     this.#audiences.stop();
@@ -239,9 +239,8 @@ export class Channels {
   }
 
   /**
-   * Returns the first `limit` channels in the order of their names, each with its number of members.
-   * Considers only channels that have subscribers and whose name begins with `prefix` and comes after
-   * `after`.
+   * Returns the first `limit` channels in the order of their names, each with its number of members. Skips
+   * channels without subscribers. Each returned name begins with `prefix` and sorts after `after`.
    */
   async list(
     { prefix = "", after = "", limit }: { prefix?: string; after?: string; limit: number },
@@ -375,8 +374,8 @@ export class Channels {
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
     const { deliveryTimeoutMs, peerTimeoutMs } = this.#context.options;
-    // The owner of the connection waits until all nodes confirm the subscription. A silent node delays that
-    // by up to `peerTimeoutMs`.
+    // The connection's node replies only after all nodes have confirmed the subscription. An unresponsive
+    // node can delay the reply by up to `peerTimeoutMs`.
     const timeoutMs = Math.min(peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
     await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) }, { timeoutMs });
   }
@@ -496,7 +495,7 @@ export class Channels {
 
   #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
     if (event === "join" || event === "leave") {
-      // The emitter logs the errors of the listener, even if the listener is async.
+      // Call the listener through an `Emitter`, which logs its exceptions and rejected promises.
       const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
       events.on(event, listener as unknown as (member: Member) => void);
       return this.#watch(name, (kind, member) => events.emit(kind, member));

@@ -18,7 +18,7 @@ export const CHANNEL_REQUESTS_PORT = 11;
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;
 
-/** The options of the channels whose name matches a pattern. They must be the same on all nodes. */
+/** Options for the channels whose name matches a pattern. Use the same options on all nodes. */
 export interface ChannelOptions {
   /**
    * Whether to replicate the channel's member list to all nodes, which enables `join` and `leave` events.
@@ -65,9 +65,9 @@ export interface MemberOptions {
 export interface Channel {
   readonly name: string;
   /**
-   * Sends a message to all connections that are subscribed, on all nodes. Does not wait until the clients have
-   * read it. Publications of this node to one channel arrive in the order of the calls. Rejects with
-   * `invalid-option`, `too-large`, `aborted` or `not-running`.
+   * Sends a message to all connections that are subscribed, on all nodes. Does not wait until the clients
+   * have read it. Messages that this node publishes to the same channel arrive in the order of the calls.
+   * Rejects with `invalid-option`, `too-large`, `aborted` or `not-running`.
    *
    * A node that has just started first waits until it has discovered its peers. If you pass `timeoutMs` and
    * the wait takes longer, the call sends nothing, and rejects with `timeout`.
@@ -81,22 +81,22 @@ export interface Channel {
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
-   * Ends the subscription of a connection, and its right to publish in the channel. Resolves with false if the
-   * connection was not subscribed.
+   * Ends the subscription of a connection, and its right to publish in the channel. Resolves with false if
+   * the connection was not subscribed.
    *
    * This affects only the socket that this node knows of. A client that is reconnecting or moving to another
-   * node may miss the removal. It can then be subscribed on its new socket, even if this call resolved with
-   * true. To keep a client out, first make `authorize` refuse it, and leave the channel out of its identity.
-   * If the client's new node has already subscribed it, and this node has not heard of the move yet, only a
-   * later call removes it.
+   * node may end up subscribed on its new socket, even if this call resolved with true. To keep a client out,
+   * first make `authorize` refuse the subscription, and omit the channel from the `channels` of the client's
+   * identity. A subscription that already exists on the new socket is only removed if you call `remove` again
+   * after this node has learned of the move.
    */
   remove(connectionId: string): Promise<boolean>;
   /**
    * Resolves with the subscribed connections of all nodes. Without the option `presence`, this queries every
    * node that has subscribers, and skips nodes that time out.
    *
-   * A member who loses the connection leaves only after `leaveDelayMs`. Until then, the member stays in the
-   * list if this process or one of its clients listens to `join` and `leave`.
+   * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, but only if this process or
+   * one of its clients listens for `join` or `leave` in this channel.
    */
   members(): Promise<Member[]>;
   /**
@@ -142,7 +142,8 @@ export function checkChannelName(name: unknown): asserts name is string {
     typeof name === "string" && name !== "" && name !== "." && name !== ".." && name.isWellFormed() &&
     utf8Length(name) <= CHANNEL_BYTES_MAX
   ) return;
-  // A URL cannot have `.` or `..` as a part of its path, so the HTTP API could not reach these channels.
+  // URL parsers remove the path segments `.` and `..`, so the HTTP API could not address channels with these
+  // names.
   const rule = `its name must be 1 to ${CHANNEL_BYTES_MAX} bytes of well-formed text, other than . and ..`;
   throw new FlotillaError("invalid-option", `cannot use channel ${shown(name)}: ${rule}`);
 }

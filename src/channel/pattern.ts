@@ -1,7 +1,8 @@
 /**
  * Returns a function that tests whether a name matches `pattern`, in which `*` stands for any text.
  *
- * Does not use a regular expression: with four wildcards, a client's name could make it backtrack for seconds.
+ * Does not use a regular expression: with four wildcards, a channel name chosen by a client could make the
+ * expression backtrack for seconds.
  */
 export function matcherOf(pattern: string): (name: string) => boolean {
   const [prefix = "", ...middle] = pattern.split("*");

@@ -6,11 +6,14 @@ import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import type { Subscription } from "./subscriptions.ts";
 
-/** Separates the channel name from the connectionId in the id of a claim. No connectionId contains it. */
+/**
+ * A member's key in the `claims` table is `channel + SEPARATOR + connectionId`. No connectionId contains this
+ * character.
+ */
 const SEPARATOR = "\0";
 /**
- * The value of a member's claim after the member was explicitly removed. The claim itself is withdrawn right
- * afterwards. This value tells the other nodes not to wait for the member to come back.
+ * Written to a member's entry just before the entry is deleted, if the member left on purpose or was removed.
+ * Tells the other nodes not to wait for the member to reconnect.
  */
 const LEFT = "left";
 
@@ -25,8 +28,8 @@ interface Watch {
 }
 
 /**
- * The members of all channels that have `presence` enabled. In the replicated `claims`, each node claims the
- * members that are connected to it.
+ * The members of all channels that have `presence` enabled. Each node writes one entry (a "claim") to the
+ * replicated table `claims` for each of its own members.
  */
 export class Presence {
   /**
@@ -36,7 +39,7 @@ export class Presence {
   hasJoined = false;
   readonly #claims: Claims;
   readonly #clock: Clock;
-  /** The ids of the members' claims, by channel. */
+  /** The members' keys in the `claims` table, by channel. */
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new Map<string, Watch>();
@@ -46,8 +49,8 @@ export class Presence {
    */
   readonly #silentSince = new Map<string, number>();
   /**
-   * The handle of the latest claim. Each claim gets a new handle, because the table reports a changed claim
-   * only if its handle has changed.
+   * A counter that gives each write to `claims` a new handle. The handle acts as a version number: the table
+   * reports an update only if the handle differs.
    */
   #lastHandle = 0;
 
@@ -64,7 +67,8 @@ export class Presence {
   }
 
   /**
-   * Withdraws a local connection's membership. `isFinal` is true if the connection was explicitly removed.
+   * Removes a local connection from the channel's members. With `isFinal`, the nodes do not wait for the
+   * client to reconnect.
    */
   remove(channel: string, { connectionId }: Subscription, isFinal: boolean): void {
     const id = channel + SEPARATOR + connectionId;
@@ -73,14 +77,16 @@ export class Presence {
   }
 
   /**
-   * Returns the members of a channel. While the channel has `join` or `leave` listeners, this includes
-   * disconnected members in their grace period. They must stay listed because reconnecting emits no `join`.
+   * Returns the members of a channel. While the channel has `join` or `leave` listeners, the list includes
+   * members that have disconnected within the grace period (`leaveDelayMs`). No `join` is emitted when such a
+   * member reconnects, so the caller would otherwise never learn of it.
    */
   members(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
     const members = attendance?.awaited() ?? [];
     for (const id of this.#members.get(channel) ?? []) {
-      // The table drops the claims of a dead node at once, but `attendance` is only notified in a later turn.
+      // A dead node's members vanish from the table at once, but appear in `awaited()` only in a later turn
+      // of the event loop. In between, `memberOf()` still finds them.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
@@ -138,9 +144,8 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // Ignores `LEFT` if another node also claims the member. In that case the old node removed a client that
-    // had already moved. The old node is about to withdraw its claim, and then the new node's claim wins
-    // again.
+    // If two nodes list the member, the client has moved, and `LEFT` comes from its old node. Ignore it: the
+    // old node is about to delete its entry, which leaves only the new node's entry.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);

@@ -4,12 +4,13 @@ import { type Deadline, Deadlines } from "../lib/deadlines.ts";
 import type { Claims } from "../replica/claims.ts";
 
 /**
- * How long this node keeps its claim on an audience after the last local subscriber leaves, in milliseconds.
- * Without this delay, a client that repeatedly joins and leaves would trigger a broadcast each time.
+ * How long this node keeps advertising a channel or user after the last local subscriber leaves, in
+ * milliseconds. Without this delay, a client that repeatedly joins and leaves would cause an update to all
+ * peers each time.
  */
 const LINGER_MS = 1_000;
 
-/** A local connection's membership in an audience. */
+/** A local connection's subscription to an audience (a channel or a user). */
 export interface Subscription {
   readonly connectionId: string;
   readonly userId: string | null;
@@ -26,8 +27,8 @@ interface Audience {
   /** The number of in-process listeners for the audience. */
   listeners: number;
   /**
-   * The sequence number of the table change that added this node's claim on the audience. A peer that has
-   * applied this change has the claim.
+   * A position in the change log of `claims`. A peer that has applied the log up to here knows that this node
+   * subscribes to the audience.
    */
   readonly change: number;
 }
@@ -65,8 +66,8 @@ export class Subscriptions {
   }
 
   /**
-   * Returns the sequence number of the table change that added this node's claim on the audience, or 0 if
-   * this node has no such claim.
+   * Returns how far a peer must have applied the change log of `claims` to know that this node subscribes to
+   * the audience. Returns 0 if the audience has no local connections or listeners.
    */
   changeOf(name: string): number {
     return this.#audiences.get(name)?.change ?? 0;

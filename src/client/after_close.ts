@@ -15,13 +15,14 @@ const FINAL: ReadonlySet<number> = new Set([
 
 export type NextStep =
   | { readonly kind: "end" }
-  /** Connect to `url`, the URL that the leaving node has named. */
+  /** The node is draining and has redirected the client to `url`. */
   | { readonly kind: "redirect"; readonly url: URL }
   | { readonly kind: "retry" };
 
 /**
- * Returns what the client does after its connection to the URL `from` has closed. If its authorization has
- * expired, the client reconnects with new credentials. It does not follow redirects from `wss:` to `ws:`.
+ * Decides whether the client ends, retries or follows a redirect after a connection has closed. `from` is the
+ * URL of that connection. If the client's authorization has expired, it reconnects with new credentials. It
+ * does not follow redirects from `wss:` to `ws:`.
  */
 export function afterClose({ code, reason, redirect }: ClientClose, from: URL): NextStep {
   if (FINAL.has(code) && reason !== EXPIRED) return { kind: "end" };

@@ -89,8 +89,8 @@ export class Channel implements ClientChannel {
     if (this.#wanted === undefined) {
       const settle: Omit<Wanted, "promise"> = { resolve: () => {}, reject: () => {}, wasGranted: false };
       const promise = new Promise<void>((resolve, reject) => Object.assign(settle, { resolve, reject }));
-      // A failed subscription also causes the event `removed`, so the application may ignore this promise.
-      // Without this handler, the runtime would then report an unhandled rejection.
+      // Prevents an unhandled rejection if the application ignores this promise and listens for `removed`
+      // instead.
       promise.catch(() => {});
       this.#wanted = Object.assign(settle, { promise });
       void this.#enter();
@@ -115,14 +115,14 @@ export class Channel implements ClientChannel {
   }
 
   async members(): Promise<Member[]> {
-    // A `join` or `leave` that is newer than the node's list may be emitted before the `await` below resumes.
-    // So the events are collected and applied to the list. The map has the latest event of each person: the
-    // member for `join`, and null for `leave`.
+    // The list may already be out of date when the `await` below resumes, so the events that arrive meanwhile
+    // are applied to it. `changes` holds the latest event per user or anonymous connection: the member for
+    // `join`, null for `leave`.
     const changes = new Map<string, Member | null>();
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
       this.#events.on("leave", (member) => changes.set(personOf(member), null)),
-      // After a reconnect the request is resent, so its reply supersedes the events collected so far.
+      // After a reconnect the client asks for the list again, so it discards the old connection's events.
       this.#events.on("connected", () => changes.clear()),
     ];
     try {
@@ -171,7 +171,7 @@ export class Channel implements ClientChannel {
       if (isNew) this.#events.emit("subscribed", { recovered: false });
     } catch (thrown) {
       const error = thrown as FlotillaError;
-      // After `node-lost`, the client subscribes on its next connection.
+      // `node-lost` needs no retry here, because every reconnect subscribes again.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
@@ -206,7 +206,8 @@ export class Channel implements ClientChannel {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
     else {
-      // A subscribe request that is still in flight may undo the removal, so the client also unsubscribes.
+      // A subscribe request in flight could put the client back into the channel, so send an unsubscribe
+      // request after it.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
     }

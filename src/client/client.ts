@@ -78,8 +78,8 @@ export class Client implements FlotillaClient {
       const connection = await this.#connect(signal);
       this.#use(connection);
       this.#unsubscribe = onNetworkChange(() => this.#networkChanged());
-      // Uses a timer and not a microtask, because the promise of `connect()` may take many microtasks to
-      // reach the application.
+      // Uses a timer, because a microtask could emit events before the caller of `connect()` has added its
+      // listeners.
       this.#settings.clock.timer(SUBSCRIBE_MS, () => this.#start(connection));
     } catch (thrown) {
       this.#stop();
@@ -358,8 +358,8 @@ export class Client implements FlotillaClient {
       // new ones.
       const hasExpired = closeOf(thrown)?.reason === EXPIRED && this.#settings.query !== undefined;
       if (FINAL.has(code) && !hasExpired) {
-        // Of the errors in `FINAL`, only `unauthorized` has a close code from the node (4001). The client
-        // detects the other errors itself, and reports them as a protocol error.
+        // The `close` event needs a close code. Errors that have none of their own are reported as 1002
+        // (protocol error).
         const closeCode = code === "unauthorized" ? CLOSE.unauthorized : CLOSE.protocolError;
         return this.#end({ code: closeCode, reason: reasonOf(thrown) });
       }

@@ -86,9 +86,9 @@ export interface ConnectOptions {
    */
   readonly queueBytesMax?: number | undefined;
   /**
-   * The WebSocket class to use. Default: the runtime's WebSocket. On Deno and Node, that WebSocket keeps a
-   * process alive for many minutes if the node no longer answers, even after `close()`. The WebSocket of the
-   * npm package `ws` does not do this.
+   * The WebSocket class to use. Default: the runtime's WebSocket. On Deno and Node, the built-in WebSocket
+   * keeps the process alive for many minutes if the server stops answering, even after `close()`. The
+   * WebSocket of the npm package `ws` does not do this.
    */
   readonly WebSocket?: WebSocketConstructor | undefined;
   /** Logs warnings and errors, for example errors that listeners throw. Default: the console. */
@@ -100,8 +100,8 @@ export interface ConnectOptions {
 }
 
 /**
- * A new connection, as `ConnectOptions.onConnect` gets it. All other messages wait until `onConnect` has
- * finished.
+ * The argument of `ConnectOptions.onConnect`. Messages sent through this object go out at once, while those
+ * sent through the client wait until `onConnect` has finished.
  */
 export type NewConnection = Pick<FlotillaClient, "connectionId" | "nodeId" | "request"> & {
   /** Sends one message. Returns false, and does not send the message, if the connection has ended. */
@@ -140,7 +140,10 @@ export interface ClientEvents {
   readonly disconnect: ClientClose;
   /** The client will try to reconnect in `delayMs` milliseconds. `reason` says why there is no connection. */
   readonly reconnecting: { readonly attempt: number; readonly delayMs: number; readonly reason: string };
-  /** The client is connected again. The connectionId is new, unless the URL contains one (`?id=`). */
+  /**
+   * The client is connected again. The connectionId is new, unless `authenticate` or the URL (`?id=`)
+   * supplies the same id again.
+   */
   readonly reconnect: { readonly connectionId: string; readonly nodeId: string };
   /** The client has ended and will not reconnect. Always the last event. */
   readonly close: ClientClose;
@@ -177,8 +180,8 @@ export interface FlotillaClient extends AsyncDisposable {
     options: RequestOptions & { readonly acknowledge: true },
   ): Promise<"acknowledged" | ErrorCode>;
   /**
-   * Sends a request and resolves with what the server's `onRequest` returns. While there is no connection, the
-   * request waits in order with the messages.
+   * Sends a request and resolves with what the server's `onRequest` returns. While there is no connection,
+   * the request waits in the same queue as messages.
    *
    * If the connection is lost before the reply arrives, the client repeats the request on its next connection
    * to the same node. The node remembers its replies for a minute, so it handles each request only once.
@@ -256,13 +259,13 @@ export interface ClientChannel {
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**
    * Called when the client has subscribed, the first time and after each reconnect. Use it to load the
-   * channel's history and members. Also called when a connected client may have missed something:
-   * publications while two servers could not reach each other, or a `join` or `leave` while too much data was
-   * waiting for the client. `recovered` is always false in this version: missed messages are not replayed.
+   * channel's history and members. Also called if the client may have missed events while connected, because
+   * two nodes lost contact or because the client read too slowly to get a `join` or `leave`. `recovered` is
+   * always false in this version: missed messages are not replayed.
    */
   on(event: "subscribed", listener: (event: { readonly recovered: boolean }) => void): Unsubscribe;
   /**
-   * Called when the server has ended the subscription, or refuses it after a reconnect. The client does not
+   * Called when the server ends or refuses the subscription, including after a reconnect. The client does not
    * subscribe again until `subscribe()` is called.
    */
   on(event: "removed", listener: (error: FlotillaError) => void): Unsubscribe;
@@ -300,7 +303,10 @@ export interface IncomingStream {
    */
   readonly readable: ReadableStream<Bytes>;
   readonly progress: IncomingProgress;
-  /** Calls `listener` when the reader has taken more bytes, at most once in each turn of the event loop. */
+  /**
+   * Calls `listener` after the application has read more bytes, and when the stream ends. One call may cover
+   * several chunks.
+   */
   onProgress(listener: (progress: IncomingProgress) => void): Unsubscribe;
   /**
    * Yields the current progress, and again after each change. A slow consumer only gets the latest progress.

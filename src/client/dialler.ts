@@ -12,8 +12,8 @@ const REDIRECTS_MAX = 5;
 const TRY_NEXT_URL: ReadonlySet<ErrorCode> = new Set(["node-lost", "timeout"]);
 
 /**
- * Chooses the URL for each new connection. If a leaving node has named another node, that node's URL is used.
- * Otherwise, the client tries the next of the URLs that `connect()` was given (`#homes`).
+ * Chooses the URL for each new connection. A redirect from a draining node comes first. Otherwise the client
+ * goes through the URLs passed to `connect()` (`#homes`).
  */
 export class Dialler {
   readonly #homes: readonly URL[];
@@ -40,10 +40,7 @@ export class Dialler {
     return mayFollow;
   }
 
-  /**
-   * Whether any of the URLs that `connect()` was given may be reachable. False if this machine is offline and
-   * all these URLs lead to other machines.
-   */
+  /** False if this machine is offline and none of the configured URLs is a loopback address. */
   get isAnyHomeReachable(): boolean {
     return this.#homes.some(isReachable);
   }
@@ -54,8 +51,8 @@ export class Dialler {
   }
 
   /**
-   * Connects. Tries each URL that `connect()` was given once, and follows the redirects of leaving nodes.
-   * Rejects with the same errors as `connect()`.
+   * Opens a connection and follows any redirects. Tries each configured URL at most once. Rejects with the
+   * same errors as `connect()`.
    */
   async dial(signal: AbortSignal | undefined): Promise<ServerConnection> {
     for (let failures = 0;;) {
@@ -76,9 +73,9 @@ export class Dialler {
   }
 
   /**
-   * Returns `url` with the credentials that the other node expects after a redirect. These are the parameters
-   * of `home` (a URL that `connect()` was given) and of the `query` option. For parameters with the same
-   * name, `query` overrides `url`, and `url` overrides `home`.
+   * Returns `url` with the query parameters of `home` (a URL passed to `connect()`) and of the `query` option
+   * added, so that credentials survive a redirect. For parameters with the same name, `query` overrides
+   * `url`, and `url` overrides `home`.
    */
   async #withQuery(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;

@@ -7,10 +7,10 @@ import { Checksum } from "../lib/checksum.ts";
 import type { ClientSettings, IncomingProgress, IncomingStream } from "./contract.ts";
 
 /**
- * A credit tells the node how much the reader has taken. It is sent at once when the reader has taken this
- * many bytes since the last credit. That is an eighth of the usual window, so the credit usually reaches the
- * sender before the window is used up. A sender with a small window may stall before it has sent this many
- * bytes. So a credit is also sent when the reader has taken everything that arrived.
+ * The client sends a `credit` frame (a flow-control acknowledgement) whenever the application has read this
+ * many more bytes. This is an eighth of the default window, so the sender rarely has to wait. A smaller
+ * window could fill up before the threshold is reached, so the client also sends a credit when no unread
+ * chunks are left.
  */
 const CREDIT_BYTES = 131_072;
 /**
@@ -19,8 +19,8 @@ const CREDIT_BYTES = 131_072;
  */
 const CREDIT_CHUNKS = 1_024;
 /**
- * For a slow reader, a credit is sent at least this often. Without credits, the node would end the stream
- * because it seems stalled.
+ * A read also triggers a credit if none was sent for this many milliseconds. Otherwise the node would mistake
+ * a slow reader for a stalled one and end the stream.
  */
 const CREDIT_MS = 1_000;
 
@@ -223,7 +223,7 @@ export class Incoming implements IncomingStream {
       this.#promptUntil = now + PROMPT_SLOT_MS;
       this.#promptCredits = 0;
     }
-    // The credit is sent in a microtask, because more chunks may arrive in this turn.
+    // Waits for a microtask, so that one credit covers all chunks that the socket delivers together.
     if (++this.#promptCredits <= PROMPT_CREDITS_MAX) queueMicrotask(give);
     else this.#settings.clock.timer(LATE_CREDIT_MS, give);
   }

@@ -8,10 +8,10 @@ import type { ClientClose, ClientSettings, WebSocketConstructor } from "./contra
 import { ServerConnection } from "./server_connection.ts";
 
 /**
- * Opens a WebSocket to `url` and waits for the node's hello. The caller has to start the returned connection.
- * `complete` must resolve with `url` plus all query parameters. It is a promise because the application's
- * `query` function may be asynchronous. Rejects with the same errors as `connect()`, and then leaves no
- * socket open. Error messages show `url` without its query, because the query may contain credentials.
+ * Opens a WebSocket and waits for the node's `hello` frame. The caller must call `start()` on the result.
+ * `complete` resolves with the URL to open: `url` plus the parameters from the application's `query`
+ * function. Rejects with the same errors as `connect()`, and then leaves no socket open. Error messages show
+ * `url` without its query, because the query may contain credentials.
  */
 export function openConnection(
   url: URL,
@@ -55,8 +55,7 @@ class Attempt {
   }
 
   begin(complete: Promise<URL>): void {
-    // The handlers are added before the signal is checked, so that a rejection of `complete` is handled even
-    // if the signal is already aborted.
+    // Must come before the early return below. Otherwise a rejection of `complete` would go unhandled.
     complete.then(
       (url) => this.#dial(url),
       (thrown) => this.#fail("node-lost", `the query option failed: ${reasonOf(thrown)}`),

@@ -30,9 +30,8 @@ export class Requests {
   }
 
   /**
-   * Makes a request and resolves with its reply. `post` gets a function that sends the request. `post` must
-   * call that function now or as soon as there is a connection. If neither is possible, `post` must return
-   * false.
+   * Makes a request and resolves with its reply. `post(send)` must either call `send` now or queue it for the
+   * next connection, and return false if it can do neither.
    */
   ask(
     topic: number,
@@ -106,8 +105,8 @@ export class Requests {
   }
 
   /**
-   * Must be called for each new connection. Repeats the requests that were sent to the same node. The others
-   * fail, because a different node does not know whether they were handled.
+   * Must be called for each new connection. Resends unanswered requests if the client is back on the same
+   * node. Otherwise rejects them, because a different node cannot tell whether they were already handled.
    */
   repeat(connection: ServerConnection): void {
     for (const { connection: earlier, isOnce, send, settle } of [...this.#pending.values()]) {
@@ -118,8 +117,8 @@ export class Requests {
   }
 
   /**
-   * Rejects the requests that were sent on `connection` and must not be repeated on another one. Without
-   * `connection`, rejects all requests.
+   * Rejects the non-repeatable (`isOnce`) requests that were sent on `connection`. Without `connection`,
+   * rejects all requests.
    */
   end(connection?: ServerConnection): void {
     for (const { isOnce, connection: own, settle } of [...this.#pending.values()]) {

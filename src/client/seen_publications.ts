@@ -12,15 +12,15 @@ export const ORIGINS_MAX = 1_000;
  */
 export class SeenPublications {
   /**
-   * The latest sequence number from each origin. One number is enough, because each origin's publications are
-   * in order.
+   * The latest sequence number from each publishing node. One number is enough, because a node's publications
+   * arrive in order.
    */
   readonly #latest = new Map<number, number>();
 
-  /** Records a publication. Returns false if it, or a later one of the same origin, has arrived before. */
+  /** Records a publication. Returns false if it, or a later one from the same node, has arrived before. */
   add({ origin, number }: PublicationId): boolean {
     if (number <= (this.#latest.get(origin) ?? 0)) return false;
-    // Moves the origin to the end of the map, so that the origin that has been silent longest is evicted.
+    // Reinserts the entry to keep the map in least-recently-used order for eviction.
     this.#latest.delete(origin);
     this.#latest.set(origin, number);
     if (this.#latest.size > ORIGINS_MAX) this.#latest.delete(this.#latest.keys().next().value as number);

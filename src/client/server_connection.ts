@@ -37,8 +37,8 @@ export interface ConnectionEvents {
 }
 
 /**
- * One WebSocket to a node and its streams, from the node's hello until the socket closes. Holds back all
- * events until `start()` is called, so that the application can add its listeners first.
+ * A WebSocket on which the node has accepted the client, together with the streams that arrive on it. Holds
+ * back all events until `start()` is called, so that the application can add its listeners first.
  */
 export class ServerConnection implements StreamFeedback {
   readonly connectionId: string;
@@ -51,8 +51,8 @@ export class ServerConnection implements StreamFeedback {
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
-   * Whether `onConnect` has finished. From then on, replies queue up behind the events that wait for
-   * `start()`.
+   * Whether `onConnect` has finished. Until then, replies are delivered at once, because `onConnect` may be
+   * waiting for one. Afterwards they never overtake earlier events.
    */
   inUse = false;
   readonly #messageBytesMax: number;
@@ -255,14 +255,15 @@ export class ServerConnection implements StreamFeedback {
     try {
       this.#socket.send(encodeRenewal(await this.#settings.query?.() ?? {}));
     } catch {
-      // Ignores an error of `query`, because the node will ask for new credentials again. If the client never
-      // sends them, the node closes the connection, and the attempt to reconnect reports the error.
+      // The application's `query` function has failed. The node will ask for the credentials again. If the
+      // client never sends them, the node closes the connection, and the attempt to reconnect reports the
+      // error.
     }
   }
 
   /**
-   * Stops sending, because the node is shutting down. Requests that are in flight still reach the node, so
-   * the client first waits for their replies. If that takes too long, the node closes the socket.
+   * Handles the node's `goodbye`: stops sending new messages, waits for the replies to requests in flight,
+   * and then closes the socket. If the replies take too long, the node closes the socket itself.
    */
   #leave(redirect: string | null): void {
     this.#redirect = redirect ?? undefined;

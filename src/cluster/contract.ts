@@ -146,7 +146,8 @@ export interface ClusterView {
    */
   readonly raft: Pick<RaftView, "status" | "reason" | "storageFault" | "members">;
   /**
-   * All nodes that this node knows: first itself, then every node to which it has been connected in this run.
+   * All nodes that this node knows: first itself, then every node to which it has been connected since it
+   * started.
    */
   readonly nodes: readonly NodeView[];
   readonly connections: { readonly local: number; readonly total: number };
@@ -199,8 +200,8 @@ export interface Cluster {
   /** True from the call of `start()` until `shutdown()` has moved the clients. */
   readonly running: boolean;
   /**
-   * Whether this node accepts clients and knows the connections of the nodes that were running before it. It
-   * waits up to 5 s for these nodes. While this node is waiting, messages to unknown connections wait instead
+   * Whether this node accepts clients and has finished its initial sync. The sync takes at most 5 s and tells
+   * this node which connections the other nodes have. Meanwhile, messages to unknown connections wait instead
    * of failing with `not-found`. `GET /readyz` exposes this value to load balancers.
    */
   readonly ready: boolean;
@@ -218,7 +219,10 @@ export interface Cluster {
    * when all clients have been moved. Rejects with `invalid-option` or `not-running`.
    */
   drain(options?: DrainOptions): Promise<DrainReport>;
-  /** Resumes accepting clients after `drain()`. Cancels any drain in progress. Throws `not-running`. */
+  /**
+   * Resumes accepting clients after `drain()`. Cancels any drain in progress. Throws `not-running` if the
+   * node is not running or is shutting down.
+   */
   undrain(): void;
   /**
    * Adds a connection to the cluster. `sink` is its socket. Without `sink`, the connection provider must have
@@ -286,7 +290,8 @@ export interface Cluster {
    * passed the message to their sockets, without waiting for slow clients. While the memory budget for client
    * queues (`clientBytesMax`) is exhausted, the nodes wait until there is room. Rejects with
    * `invalid-option`, `too-large`, `aborted`, `not-running`, or `not-found` if `nodeId` names no connected
-   * node. A node that has just started waits like `requestNodes()`, and may reject with `timeout`.
+   * node. On a node that has just started, the call first waits for peer discovery and may reject with
+   * `timeout`: see `requestNodes()`.
    */
   broadcast(data: string | Uint8Array, options?: BroadcastOptions): Promise<Published>;
   /**
@@ -300,7 +305,10 @@ export interface Cluster {
    * ```
    */
   channel(name: string): Channel;
-  /** Returns all connections of a user, whose `userId` comes from `authenticate`. */
+  /**
+   * Returns an object that addresses all connections of one user. `userId` is the id that `authenticate`
+   * returned.
+   */
   user(userId: string): User;
   /**
    * Registers the handler for `requestNode()` calls with this name, from any node including this one.
@@ -319,7 +327,7 @@ export interface Cluster {
    * Sends a request to one node and resolves with its reply. `timeoutMs` is `deliveryTimeoutMs` by default.
    * Rejects with `node-lost`, `timeout`, `aborted`, `backpressure`, `too-large`, `handler-failed`,
    * `not-running`, or `unsupported` if the node has no handler for this name. If this node has just started
-   * and is not connected to the target yet, the call waits like `requestNodes()`.
+   * and is not connected to the target yet, the call first waits for peer discovery: see `requestNodes()`.
    */
   requestNode(
     nodeId: string,

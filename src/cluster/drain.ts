@@ -20,9 +20,11 @@ import { Spread } from "./spread.ts";
 const ANNOUNCE_MS_MAX = 1_000;
 /** The maximum time to wait for a leadership transfer. */
 const HAND_OVER_MS_MAX = 2_000;
-/** Clients with open requests are moved this many milliseconds before the deadline. */
+/**
+ * This many milliseconds before the deadline, the drain starts to move even clients with unanswered requests.
+ */
 const LAST_CALL_MS = 2_000;
-/** Milliseconds between two checks of which clients have arrived. */
+/** Milliseconds between two checks of which clients have reconnected to other nodes. */
 const CHECK_MS = 20;
 /** The drain gives up waiting if no client has arrived on another node for this long, in milliseconds. */
 const PATIENCE_MS = 5_000;
@@ -45,7 +47,7 @@ export function resolveDrainOptions(
   options: DrainOptions,
 ): { readonly force: boolean; readonly deadlineMs: number; readonly signal: AbortSignal | undefined } {
   if (typeof (options as unknown) !== "object" || options === null) {
-    const rule = "the options are an object such as { force: true }";
+    const rule = "the options must be an object such as { force: true }";
     throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}, not ${shown(options)}`);
   }
   checkOptions<DrainOptions>(options, OPTION_RULES);
@@ -125,10 +127,9 @@ export class Drain {
   }
 
   /**
-   * Moves all clients and resolves with a report, at the deadline at the latest. With `isShutdown`, also
-   * waits until all messages of clients are handled and all streams that this node sends have ended. Streams
-   * that are still open at the deadline are aborted. If a drain is already under way, both calls share it,
-   * and the earlier deadline applies. Never rejects.
+   * Moves all clients and resolves with a report by the deadline. With `isShutdown`, also waits for running
+   * message handlers and open streams, and aborts any streams that are left at the deadline. If a drain is
+   * already under way, both calls share it, and the earlier deadline applies. Never rejects.
    */
   run(deadlineMs: number, isShutdown: boolean): Promise<DrainReport> {
     this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + deadlineMs);
@@ -183,9 +184,9 @@ export class Drain {
   // --- Batches ---
 
   /**
-   * Returns the next clients to move. Skips clients with an open stream or request.
-   * Shortly before the deadline, includes clients with open requests, because some clients always have one.
-   * The margin before the deadline leaves time for their last replies.
+   * Returns the next clients to move. Skips clients with an open stream or request. A busy client may always
+   * have an open request, so open requests are ignored from `LAST_CALL_MS` before the deadline. That margin
+   * leaves time to send the outstanding replies.
    */
   #nextBatch(): LocalConnection[] {
     const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
@@ -258,7 +259,7 @@ export class Drain {
     }
   }
 
-  /** Counts a client with a stable id as moved once it has reconnected to another node. */
+  /** Counts a redirected client as moved when its connectionId appears on another node. */
   #routeChanged(connectionId: string): void {
     const target = this.#missing.get(connectionId);
     if (target === undefined) return;
@@ -272,10 +273,9 @@ export class Drain {
   }
 
   /**
-   * A client without an id of its own gets a new one on the next node, so this node cannot see the client
-   * arrive there. This method estimates how many of these clients have moved, from the number of connections
-   * that the other nodes have gained. If the nodes share a public URL, a load balancer chooses the node of
-   * each client. So a node may gain more clients than were sent to it.
+   * Estimates how many clients without a stable id have moved, from the growth of the other nodes' connection
+   * counts. These clients get a new id when they reconnect, so they cannot be tracked one by one. Behind a
+   * load balancer, a node may gain more clients than were redirected to it.
    */
   #countAnonymous(): void {
     for (const [nodeId, before] of this.#counted) {

@@ -9,9 +9,9 @@ const OTHER_NODES_MS_MAX = 1_000;
 const POLL_MS = 5;
 
 /**
- * A node that only exists during one request, or as long as one Durable Object. It sends messages to the
- * clients of the cluster and leaves. It has no clients of its own and takes no part in Raft. Other nodes
- * cannot connect to it.
+ * A short-lived node, for example in a serverless request or a Cloudflare Durable Object. It sends messages
+ * to the clients of the cluster and leaves. It has no clients of its own and takes no part in Raft. Other
+ * nodes cannot connect to it.
  */
 export class Guest extends ClusterManager {
   readonly #parts: ClusterParts;

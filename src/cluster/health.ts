@@ -20,7 +20,7 @@ export interface StaleConnection {
 export class ConnectionHealth {
   readonly #directory: Pick<Directory, "localConnections">;
   #pass: Iterator<LocalConnection>;
-  /** Outboxes that were in their closing handshake during an earlier pass. */
+  /** The outboxes whose sockets were already closing at an earlier health check. */
   readonly #closing = new WeakSet<Outbox>();
 
   constructor(directory: Pick<Directory, "localConnections">) {
@@ -30,8 +30,9 @@ export class ConnectionHealth {
 
   /**
    * Checks the next `CHECKED_PER_CALL` connections, or fewer at the end of a pass over all connections.
-   * Connections may be registered and unregistered between the calls. If the provider throws for some
-   * connections, the others are still checked, and the first error is thrown at the end.
+   * Connections may be registered and unregistered between the calls. If the application's
+   * `ConnectionProvider` throws for some connections, the others are still checked, and the first error is
+   * thrown at the end.
    */
   *stale(provider: ConnectionProvider | undefined): IterableIterator<StaleConnection> {
     const errors: unknown[] = [];
@@ -55,8 +56,8 @@ export class ConnectionHealth {
   }
 
   /**
-   * Whether the socket has closed. A socket that two health checks find in its closing handshake counts as
-   * closed, too.
+   * Whether the socket has closed. A socket that was closing at its previous check and is still closing also
+   * counts as closed.
    */
   #hasEnded(outbox: Outbox): boolean {
     if (outbox.open || outbox.departing) return false;

@@ -9,13 +9,16 @@ import type { DeliverOptions } from "../router/contract.ts";
 const JOIN_MS_MAX = 5_000;
 const POLL_MS = 5;
 
-/** Detects when a new node has connected to the existing nodes and synced their connections. */
+/**
+ * Detects when a new node has connected to the existing nodes and has learned their client connections and
+ * subscriptions.
+ */
 export class Joining {
   readonly #links: Pick<ClusterLinks, "isDiscovering">;
   readonly #directory: Pick<Directory, "joining" | "synced">;
   readonly #channels: Pick<Channels, "synced">;
   readonly #clock: Clock;
-  /** The functions that resume the waiting calls, oldest first. */
+  /** Callbacks that resolve the pending `wait()` calls, oldest first. */
   readonly #waiting = new Set<() => void>();
   #isDone = false;
   #polling: Timer | undefined;
@@ -33,8 +36,8 @@ export class Joining {
   }
 
   /**
-   * Resolves when this node has synced with the other nodes, has given up waiting for them, or stops. See
-   * `Joined`.
+   * Resolves when this node has synced with the other nodes, has given up waiting for them, or stops. The
+   * result is the time that is left of `timeoutMs`: see `Joined`.
    */
   wait(action: string, { timeoutMs, signal }: DeliverOptions = {}): Promise<number | undefined> {
     if (this.#isDone) return Promise.resolve(timeoutMs);
@@ -48,7 +51,7 @@ export class Joining {
           return resolve(timeoutMs && Math.max(start + timeoutMs - this.#clock.now(), 1));
         }
         const why = code === "timeout" ? "the deadline passed" : "the caller's signal fired";
-        reject(new FlotillaError(code, `cannot ${action}: ${why} before this node had met the others`));
+        reject(new FlotillaError(code, `cannot ${action}: ${why} while this node was still joining`));
       };
       const abort = (): void => end("aborted");
       const timer = timeoutMs === undefined ? undefined : this.#clock.timer(timeoutMs, () => end("timeout"));

@@ -48,8 +48,8 @@ import { Redirects } from "./redirects.ts";
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 
 /**
- * The manager's link port. The manager sends no messages: it only needs to learn when sessions with other
- * nodes begin and end. The links notify the manager last, after all other services.
+ * The manager's service id on the links between nodes (not a TCP port). The manager sends nothing. It
+ * registers only to emit `nodeup` and `nodedown`, after all other services have handled the change.
  */
 const MANAGER_PORT = 4;
 
@@ -162,7 +162,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       down: ({ nodeId, incarnation }, reason) =>
         this.#events.emit("nodedown", { nodeId, incarnation, reason }),
     });
-    // Peers with Raft send frames to every node. A node without Raft ignores them.
+    // Peers send Raft frames even to nodes that do not run Raft. An empty service discards these frames.
     if (raft === undefined) links.register(RAFT_PORT, {});
     else raft.knowledge = this.#overview;
     raft?.events.on("leaderchange", (event) => this.#events.emit("leaderchange", event));
@@ -386,9 +386,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   /**
    * Returns null while this node accepts clients. Otherwise returns the close reason for a client that
-   * connects to `endpoint`. A node refuses clients before `start()` and once `shutdown()` is called; a
-   * witness always refuses them. `ownId` is the id that the client supplied, or null. For `requestUrl`, see
-   * `ConnectionSink`.
+   * connects to `endpoint`. A node refuses clients before `start()`, after `drain()` and after `shutdown()`.
+   * Witnesses and guests always refuse them. `ownId` is the id that the client supplied, or null. For
+   * `requestUrl`, see `ConnectionSink`.
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
     if (this.#statuses.own.draining) return this.#drain.turnAway(endpoint, ownId, requestUrl);
@@ -422,8 +422,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    // Uses `then()`, because `await frame` would keep a long reply in memory even after the loop has replaced
-    // it.
+    // With `await frame`, this function would hold on to the promise, and so to a long reply, even after the
+    // loop has replaced that reply with a short error.
     return frame.then(async (reply) => {
       while (!outbox.sendReply(reply)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
@@ -588,7 +588,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     if (!this.running) throw notRunning(action, this.#state === "new");
   }
 
-  /** Checks the options and calls `leave`. If the signal fires, redirects the remaining clients at once. */
+  /**
+   * The shared part of `drain()` and `shutdown()`: checks the options and calls `leave`. With `force`, or
+   * when the signal is aborted, redirects the remaining clients at once.
+   */
   async #leave(
     action: string,
     options: DrainOptions,
@@ -635,7 +638,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#nodeRequests.stop();
     await links.stop();
     raft?.stop();
-    // The directory stops last, because the sessions used it until they ended.
+    // The directory must stop after the links, because ending a peer session still updates the directory.
     directory.stop();
     this.#channels.end();
     for (const connection of [...directory.localConnections()]) this.#forget(connection);
@@ -675,7 +678,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
         else this.#register(connection.connectionId, connection.details, sink, true);
       }
     } catch (thrown) {
-      // An error of the application's provider must not end the process.
+      // The application's `ConnectionProvider` may throw, and that must not crash the process.
       options.logger.error("the health check failed", describeThrown(thrown));
     }
     this.#repairs += stale;
@@ -686,7 +689,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 /** Validates the arguments of `registerConnection()`, because JavaScript callers have no type checks. */
 function checkRegistration(connectionId: string, details: unknown, sink: Partial<ConnectionSink>): void {
   const problem = typeof details !== "object" || details === null
-    ? `the details are an object such as { endpoint: "/chat" }, not ${shown(details)}`
+    ? `the details must be an object such as { endpoint: "/chat" }, not ${shown(details)}`
     : "endpoint" in details && !String(details.endpoint ?? "/").startsWith("/")
     ? `an endpoint begins with a slash, unlike ${shown(details.endpoint)}`
     : typeof sink.bufferedBytes !== "number"

@@ -55,9 +55,9 @@ export interface ClusterOptions {
    */
   readonly nodeAddress?: string | undefined;
   /**
-   * The port at which other nodes reach this node. Default 0: the port on which the node listens for other
-   * nodes. If `serve()` has a `clusterPort` and this option is set to the client port, the `clusterPort` is
-   * used instead.
+   * The port that other nodes dial to reach this node, for example a proxy's port. Default 0: the
+   * `clusterPort` of `serve()` if there is one, and otherwise the client port. Passing the client port is the
+   * same as passing 0.
    */
   readonly nodePort?: number | undefined;
   /**
@@ -73,8 +73,8 @@ export interface ClusterOptions {
   readonly nodeTls?: TlsFiles | undefined;
   /**
    * How nodes exchange messages: directly over WebSockets (`ws`), over a broker (`redis` or `rabbitmq`), over
-   * RabbitMQ with Redis to find each other (`hybrid`), or over your own transport. Brokers need a `secret`,
-   * or `dev`. Default `ws`.
+   * RabbitMQ with Redis for discovery (`hybrid`), or over your own transport. With a broker, the option
+   * `secret` or `dev` is required. Default `ws`.
    */
   readonly transportType?: TransportName | ClusterTransport | undefined;
   /**
@@ -105,15 +105,16 @@ export interface ClusterOptions {
    */
   readonly secret?: Secret | undefined;
   /**
-   * Where clients reach this node: an origin such as `wss://host`. Default: the URL at which other nodes
-   * reach this node or, if `serve()` has a `clusterPort`, `ws://nodeAddress` with the client port.
+   * Where clients reach this node: an origin such as `wss://host`. Default: the URL that other nodes dial to
+   * reach this node. If `serve()` has a separate `clusterPort`, the default is `nodeAddress` with the client
+   * port.
    */
   readonly publicUrl?: string | undefined;
   /**
    * For development on one machine. Trusts everybody who reaches the port: clients can choose their id with
-   * `?id=`, the HTTP API needs no token, and nodes need no secret. The node only listens on loopback addresses
-   * and refuses requests with headers of proxies. Never set this option behind a reverse proxy: if the proxy
-   * adds no headers, all its clients are trusted. Default false.
+   * `?id=`, the HTTP API needs no token, and nodes need no secret. The node only listens on loopback
+   * addresses and refuses requests that carry proxy headers. Never set this option behind a reverse proxy: if
+   * the proxy adds no headers, all its clients are trusted. Default false.
    */
   readonly dev?: boolean | undefined;
   /**
@@ -164,8 +165,8 @@ export interface ClusterOptions {
    * What happens to a new message when a client reads too slowly and `outboxBytesMax` is reached. `close`:
    * the client's socket is closed. `drop`: the message is not sent, and its outcome is `backpressure`.
    * `wait`: the message waits until the client has read enough, or until its deadline. Publications and
-   * broadcasts never wait for one client: with `drop` and `wait`, the slow client misses them, and their
-   * result counts the client's node in `unknown`. Default `close`.
+   * broadcasts never wait for one client: with `drop` and `wait`, the slow client misses the message, and its
+   * node is counted in `Published.unknown`. Default `close`.
    */
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**
@@ -303,7 +304,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
 };
 
 /**
- * The frame overhead allowed on top of the message size, in bytes. Mostly used for the recipients' handles.
+ * The frame overhead allowed on top of the message size, in bytes. Most of it is for the list of recipients.
  */
 const FRAME_HEADROOM_BYTES = 1_048_576;
 /**

@@ -14,8 +14,7 @@ export interface TargetCandidate {
 /** The maximum score penalty for each ranking criterion. */
 export interface RankWeights {
   /**
-   * The node with the most connections loses this many points. A node without connections loses none. Default
-   * 100.
+   * The penalty for the node with the most connections. Other nodes get a proportional penalty. Default 100.
    */
   readonly connections: number;
   /** A node with quality 0 loses this many points. A node with quality 100 loses none. Default 10. */

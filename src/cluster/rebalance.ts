@@ -13,8 +13,8 @@ const STEP_MS = 1_000;
 const SHARE_MAX = 1.1;
 const SURPLUS_MIN = 5;
 /**
- * The fraction of its surplus clients that a node moves in each step. Most of the surplus is gone after a few
- * minutes.
+ * The fraction of its surplus (its clients above the average) that a node moves in each step. Most of the
+ * surplus is gone after a few minutes.
  */
 const STEP_SHARE = 1 / 60;
 const STEP_CLIENTS_MAX = 100;
@@ -32,7 +32,7 @@ export interface RebalanceParts
 
 /**
  * Moves some of this node's clients to other nodes. A rebalancing begins when another node becomes available
- * to clients: that node has just started, or has stopped draining.
+ * to clients, after its startup or at the end of a drain.
  *
  * A rebalancing considers only the clients that were connected when it began, and each of them once. So no
  * client is redirected in a loop, even if a load balancer always sends it back to this node.

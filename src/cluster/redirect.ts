@@ -10,8 +10,8 @@ import { utf8Length } from "../lib/utf8_length.ts";
 const RECONNECT = '{"reconnect":true}';
 
 /**
- * Returns a client's redirect URL: the target's origin and the client's endpoint. If the client
- * has its own id, the URL contains it as `?id=`.
+ * Returns a client's redirect URL: the target's origin and the client's endpoint. If the client chose its
+ * connectionId, the URL contains that id as `?id=`.
  */
 export function redirectUrl(publicUrl: string, endpoint: string, ownId: string | null): string {
   const origin = publicUrl.replace(/\/$/, "");
@@ -30,8 +30,9 @@ export function redirectReason(url: string): string | undefined {
 }
 
 /**
- * Returns the close reason for a client that is redirected to `url`. If `url` is undefined, no other node
- * can take the client. For `requestUrl`, see `ConnectionSink`. `ownUrl` is this node's public URL.
+ * Returns the close reason for a client that is redirected to `url`. If `url` is undefined, no other node can
+ * take the client. The redirect keeps the query string of `requestUrl`, the URL that the client connected to.
+ * `ownUrl` is this node's public URL.
  */
 export function closeReason(
   url: string | undefined,

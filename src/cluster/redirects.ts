@@ -26,10 +26,7 @@ interface Departing {
   readonly outbox: Outbox;
   /** The close reason, in case the client does not close its socket itself. */
   readonly reason: string;
-  /**
-   * The time at which the node closes the socket even if messages still arrive, in `Clock.now()`
-   * milliseconds.
-   */
+  /** After this `Clock.now()` time, the next check closes the socket even if messages still arrive. */
   readonly deadline: number;
   /** The value of `ConnectionSink.messagesIn` when the client was last checked. */
   readonly messagesIn: number | undefined;
@@ -58,14 +55,14 @@ export class Redirects {
     return publicUrl === null ? undefined : redirectUrl(publicUrl, endpoint, ownId);
   }
 
-  /** Returns the close reason that redirects a client to `url`. For `requestUrl`, see `ConnectionSink`. */
+  /** Returns the close reason that redirects a client to `url`, with the query string of `requestUrl`. */
   reason(url: string | undefined, requestUrl: string | undefined): string {
     return closeReason(url, requestUrl, this.#statuses.own.publicUrl);
   }
 
   /**
-   * Whether `send()` can tell the client of `sink` to connect to `url`. If not, `send()` only closes the
-   * socket.
+   * Whether `send()` can tell the client of `sink` to connect to `url`. If not, `send()` disconnects the
+   * client without a redirect.
    */
   canSend(sink: ConnectionSink, url: string | undefined): boolean {
     if (sink.envelope !== undefined) return url !== undefined;
@@ -106,7 +103,10 @@ export class Redirects {
     this.#departing.add(departing, this.#clock.now() + DEPART_MS_MAX);
   }
 
-  /** Closes the socket of a client, unless the client is still sending or waits for a reply. */
+  /**
+   * Closes the socket of a departing client. Before the deadline, gives the client more time if it is still
+   * sending or if a request is unanswered.
+   */
   #check(departing: Departing): void {
     const { outbox, deadline } = departing;
     const { messagesIn, isPaused } = outbox.sink;

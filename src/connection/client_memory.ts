@@ -16,8 +16,8 @@ export const CLIENT_MEMORY_DEFAULTS: ClientMemoryOptions = {
 };
 
 /**
- * A consumer is slow if its current `Round` has lasted longer than this, in milliseconds. Slow consumers
- * must free their memory when other clients need it.
+ * A consumer is slow if its client takes at least this many milliseconds to read its backlog (see `Round`).
+ * Slow consumers must free their memory when other clients need it.
  */
 export const SLOW_MS = 1_000;
 
@@ -30,7 +30,7 @@ const CLIENT_SHARE = 8;
  */
 const SPARED_SHARE = 16_384;
 
-/** An outbox or a stream. Either holds memory until its client has read the data. */
+/** A user of the memory budget: an outbox or a stream, which buffers data until its client reads them. */
 export interface Consumer {
   /** Called when other clients need the memory. Must release all of this consumer's memory immediately. */
   makeRoom(): void;
@@ -38,7 +38,7 @@ export interface Consumer {
 
 /**
  * A round measures how long a client needs to read its backlog: the data that were waiting when the round
- * began. So a client that keeps reading, but too little at a time, also counts as slow.
+ * began. Unlike an idle timeout, this also detects a client that reads steadily but too slowly.
  */
 interface Round {
   readonly since: number;
@@ -80,8 +80,9 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Whether another client may connect. A new client requires a reserve of free memory, so a node refuses new
-   * clients before it refuses data for connected clients.
+   * Returns whether enough memory is free to accept a new client, after taking memory from slow consumers if
+   * necessary. Requires a reserve, so that a node refuses new clients before it refuses data for connected
+   * ones.
    */
   makeRoomForClient(): boolean {
     return this.makeRoom(this.bytesMax / CLIENT_SHARE);
@@ -89,8 +90,8 @@ export class ClientMemory extends ByteBudget {
 
   /**
    * Must be called when a consumer starts buffering data, and when its client has read data. `sentBytes`
-   * and `takenBytes` are totals since the consumer was created. Returns the value of `takenBytes` at which
-   * this method must be called again, or 0 if nothing is buffered.
+   * counts all bytes that the consumer has ever buffered, and `takenBytes` those that it has since released.
+   * Returns the value of `takenBytes` at which this method must be called again, or 0 if nothing is buffered.
    */
   progressed(consumer: Consumer, takenBytes: number, sentBytes: number): number {
     const round = this.#rounds.get(consumer);

@@ -13,7 +13,9 @@ export type SendOutcome =
   | "delivered"
   /** The socket was closed before it had passed the whole message to the kernel. */
   | "closed"
-  /** The message was rejected because the queue or the memory budget shared by all clients was full. */
+  /**
+   * The message was rejected because the client's queue was full, or the node's memory budget was used up.
+   */
   | "backpressure"
   /** The deadline passed while the message was still in the queue. The message was not sent. */
   | "timeout";
@@ -71,15 +73,12 @@ export interface OutboxCounters {
   bytesOut: number;
   /** How many bytes the outboxes have accepted and not yet passed to the kernel. */
   queuedBytes: number;
-  /** How many sockets were closed with 4008 since the start, because their clients read too slowly. */
+  /** How many sockets were terminated or closed with 4008 because their clients read too slowly. */
   slowConsumers: number;
 }
 
 interface Entry {
-  /**
-   * The content of the message. Emptied when the socket gets the message, so that the message is not in
-   * memory twice.
-   */
+  /** The content of the message. Cleared once the socket has buffered it, to avoid keeping two copies. */
   data: string | Bytes;
   readonly bytes: number;
   /**
@@ -95,13 +94,13 @@ interface Entry {
 }
 
 /**
- * The messages that were accepted in one turn of the event loop. `from` is the value of `#acceptedWeight`
- * before the first of these messages, and `to` the value after the last one.
+ * The messages that were accepted in one turn of the event loop, as a range of `#acceptedWeight` values. The
+ * range also covers older queued messages that belong to no earlier burst.
  */
 interface Burst {
   readonly from: number;
   to: number;
-  /** Whether the event loop is still in the turn in which this burst began. */
+  /** Whether the turn in which this burst began is still running. Always false with the policy `wait`. */
   current: boolean;
 }
 
@@ -148,7 +147,7 @@ export class Outbox implements Consumer {
    * `outboxBytesMax` is waiting.
    */
   #burst: Burst | undefined = undefined;
-  /** The oldest queued burst whose own size is at least `outboxBytesMax`. */
+  /** The one burst of at least `outboxBytesMax` bytes that `full` exempts from the limit. */
   #long: Burst | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
   #closeListeners: Set<() => void> | undefined = undefined;
@@ -255,9 +254,10 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Sends the reply to a request of an SDK client. Also works after `finish()`, because the client then still
-   * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
-   * must then retry when `whenWritable()` calls its listener.
+   * Sends the reply to a request of an SDK client. Returns false if the reply is refused because of
+   * backpressure; the caller must then wait with `whenWritable()` and retry. After `finish()`, the reply goes
+   * directly to the socket. If the socket's buffer is then full, the reply is dropped and the result is still
+   * true.
    */
   sendReply(frame: Bytes): boolean {
     let isRefused = false;
@@ -268,7 +268,7 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Like `send()`, for a message of the application. The outbox wraps binary messages to SDK clients in an
+   * Like `send()`, for an application message. If the client uses the SDK, a binary message is wrapped in an
    * envelope (see `ConnectionSink.envelope`).
    */
   sendMessage(
@@ -385,7 +385,8 @@ export class Outbox implements Consumer {
     this.#makeQueues();
     this.#handed.pushBack(entry);
     this.#collect(bufferedBytes);
-    // Checks for room now, because sockets that poll their buffer call `onDrain` late.
+    // Wakes waiting senders now if the queue has room, because a socket that polls its buffer calls `onDrain`
+    // late.
     this.#tellIfWritable();
   }
 
@@ -468,8 +469,8 @@ export class Outbox implements Consumer {
   #extendBurst(): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
-      // With the policy `wait`, each message is a burst of its own, so that messages sent in the same turn
-      // count towards `outboxBytesMax`. No message is lost, because the sender sends refused messages again.
+      // With the policy `wait`, each message is a burst of its own, so `full` does not exempt the messages of
+      // the current turn. This stricter limit loses nothing, because the sender retries refused messages.
       const current = this.options.slowConsumer !== "wait";
       const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));
@@ -482,7 +483,7 @@ export class Outbox implements Consumer {
     return this.#acceptedWeight - this.#weight;
   }
 
-  /** Returns the weight of the messages of `burst` that are still queued. */
+  /** Returns how much of the burst's weight is still queued. */
   #leftOf(burst: Burst | undefined): number {
     return burst === undefined ? 0 : Math.max(burst.to - Math.max(burst.from, this.#settledWeight), 0);
   }
@@ -523,6 +524,6 @@ function ignoringErrors(call: () => void): void {
   try {
     call();
   } catch {
-    // There is nothing left to do for this sink.
+    // The sink is being discarded, so its error does not matter.
   }
 }

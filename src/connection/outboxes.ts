@@ -5,14 +5,13 @@ import type { ConnectionSink } from "./sink.ts";
 
 /** Opens the outboxes of this node's own connections, and counts what all of them send. */
 export class Outboxes {
-  /** Totals of all outboxes that this object opened. */
+  /** Totals across all outboxes created by `open()`. */
   readonly counters: OutboxCounters = { messagesOut: 0, bytesOut: 0, queuedBytes: 0, slowConsumers: 0 };
   /** The memory for the messages in all outboxes. */
   readonly memory: ClientMemory;
   /**
    * The memory for streams to all clients of this node. It is separate from `memory`, because streams reserve
-   * more memory than they use. If both shared one limit, messages would be refused although there is memory
-   * for them.
+   * more memory than they use. If both shared one limit, these unused reservations would crowd out messages.
    */
   readonly streamMemory: ClientMemory;
   /**

@@ -20,7 +20,10 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    * protocol (`client_protocol.ts`). Undefined for other clients, which get plain messages.
    */
   readonly envelope?: ((message: Bytes) => Bytes) | undefined;
-  /** How many messages have arrived from the client. A leaving node waits while this number grows. */
+  /**
+   * How many messages have arrived from the client. After redirecting an SDK client, the node keeps the
+   * socket open while this count grows.
+   */
   readonly messagesIn?: number | undefined;
   /**
    * Whether the server has stopped reading from the client for now, because the client has sent too much.

@@ -23,8 +23,8 @@ const NO_CONNECTIONS: Listing = { connections: [], isEnd: true };
  * Lists the connections of all nodes with their details, page by page. Only the owner of a connection knows
  * its details, so this node asks one node after the other.
  *
- * Connections are ordered by nodeId, and on each node by the time of registration. So a node finds the
- * beginning of a page without sorting.
+ * Connections are ordered by nodeId, and on each node by the time of registration. Each node already stores
+ * its connections in that order, so it need not sort them.
  */
 export class ConnectionList {
   readonly #nodeId: string;

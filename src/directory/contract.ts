@@ -20,8 +20,8 @@ export interface Route {
    */
   readonly handle: number;
   /**
-   * The hybrid logical time of the registration (see `src/replica/stamp.ts`). When two nodes claim the same connectionId,
-   * the later claim wins.
+   * The hybrid logical time of the registration (see `src/replica/stamp.ts`). When two nodes claim the same
+   * connectionId, the later claim wins.
    */
   readonly stamp: number;
   /** Whether this node owns the connection. */
@@ -67,8 +67,8 @@ export interface DirectoryContext {
   readonly logger: Logger;
   readonly options?: Partial<DirectoryOptions>;
   /**
-   * Called when this node has lost a connection, because another node has made a later claim on its
-   * connectionId. The directory has already removed the connection. The listener must close its socket with
+   * Called when another node has registered a newer connection with the id of a local connection. The
+   * directory has already removed the local connection. The listener must close that connection's socket with
    * 4409.
    */
   readonly onLost?: (connection: LocalConnection) => void;

@@ -32,7 +32,8 @@ export function charsOf({ endpoint, remoteAddress, tags }: ConnectionDetails): n
 }
 
 export function encodeDetails(details: ConnectionDetails): Bytes {
-  // CBOR can turn a lone surrogate into three characters, and a peer would reject tags that became too long.
+  // Replaces lone surrogates first. A CBOR round trip can turn each into three characters, which could push
+  // the tags over the length limit that the peer checks.
   const tags = Object.entries(details.tags).map((tag) => tag.map((text) => text.toWellFormed()));
   return encodeCbor(fieldsOf({ ...details, tags: Object.fromEntries(tags) }));
 }
@@ -95,7 +96,7 @@ function problemOf(fields: unknown): string | undefined {
     // under another name.
     if (key === "__proto__") return "a tag cannot be named __proto__";
     if (typeof tag !== "string") return `tag ${shown(key)} must be a string`;
-    // Each tag counts one extra character, so that even an empty tag counts towards the limit.
+    // Adds 1 per tag, so that even an empty tag counts towards the limit.
     chars += 1 + key.length + tag.length;
   }
   return chars > TAGS_CHARS_MAX ? `tags must be at most ${TAGS_CHARS_MAX} characters` : undefined;

@@ -2,7 +2,8 @@
  * The directory: connectionId → node, known on every node. It is a replicated table (see
  * `src/replica/README.md`), in which each node claims its own connections.
  *
- * This folder may import `src/lib`, `src/replica`, the contract of the links, and types of `src/connection`.
+ * This folder may import `src/lib`, `src/replica`, `src/link/contract.ts`, `src/link/requests.ts`, and types
+ * of `src/connection`.
  */
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
@@ -50,7 +51,7 @@ export class Directory implements LinkService {
   #isStarted = false;
   #onLost: (connection: LocalConnection) => void;
 
-  /** Registers the directory with the links, which must not have started. */
+  /** Registers the directory as a service on `links`. Must be called before `links.start()`. */
   constructor({ links, clock, random, logger, options, onLost }: DirectoryContext) {
     this.#logger = logger;
     this.#options = { ...DIRECTORY_DEFAULTS, ...options };
@@ -82,7 +83,7 @@ export class Directory implements LinkService {
     links.register(DIRECTORY_PORT, this);
   }
 
-  /** Sets the listener that replaces `DirectoryContext.onLost`. */
+  /** Replaces the `onLost` listener that was passed to the constructor. */
   onLost(listener: (connection: LocalConnection) => void): void {
     this.#onLost = listener;
   }
@@ -99,8 +100,9 @@ export class Directory implements LinkService {
   }
 
   /**
-   * Whether this node is still connecting to its peers after startup. While this is true, `resolve()` waits
-   * for the route of an unknown connection, even if no connected peer owns the connection. Default false.
+   * Whether this node is still connecting to its peers after startup. While this is true, `resolve()` keeps
+   * waiting for an unknown connection, without a timeout, because the owner may be a peer that is not
+   * connected yet. Default false.
    */
   get joining(): boolean {
     return this.#resolver.joining;
@@ -199,8 +201,8 @@ export class Directory implements LinkService {
 
   /**
    * Resolves with a page of the connections of all nodes, with their details. Connections that open or close
-   * while the pages are read may be missing. Rejects with `invalid-option`, and with `timeout` if a node does not
-   * answer.
+   * while the pages are read may be missing. Rejects with `invalid-option` for invalid options, and with
+   * `timeout` if a node does not answer.
    */
   list(options: ListOptions): Promise<ConnectionPage> {
     return this.#list.page(options);
@@ -243,8 +245,7 @@ export class Directory implements LinkService {
   /**
    * Recomputes the counts and digests of all claims from the table. Corrects the stored ones and returns how
    * many were wrong. Each call checks up to `VERIFY_SLOTS_PER_CALL` slots of the table. If the table is
-   * larger, a complete check takes several calls. The last of them returns the result, and the others return
-   * 0.
+   * larger, a complete check takes several calls. All but the last call return 0.
    */
   verify(): number {
     const differences = this.#claims.verify();

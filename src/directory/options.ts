@@ -2,17 +2,17 @@
 export interface DirectoryOptions {
   /**
    * What `resolve()` does if a connection is unknown. `ask`: it asks the peers. `fail`: it reports at once
-   * that no node has the connection.
+   * that no node has the connection. While the node is still joining the cluster, `fail` behaves like `ask`.
    */
   readonly unknownConnection: "ask" | "fail";
-  /** Milliseconds between two heartbeats. A heartbeat contains the digest of this node's claims. */
+  /** Milliseconds between two heartbeats. A heartbeat carries a digest of this node's directory entries. */
   readonly directoryHeartbeatMs: number;
   /**
-   * How far the clock of a peer may be ahead of this node's clock, in milliseconds. If the stamp of a peer's
-   * claim is further ahead, this node does not advance its own stamps to it.
+   * How far the clock of a peer may be ahead of this node's clock, in milliseconds. This node does not
+   * advance its hybrid logical clock to a timestamp that is further ahead.
    *
-   * The default is a day, because a clock set to local time instead of UTC is off by hours. Stamps only order
-   * the claims, so stamps that are ahead of the real time do no harm.
+   * The default is a day, because a clock set to local time instead of UTC is off by hours. The timestamps
+   * only decide which registration of a connectionId is newer, so they can safely be ahead of the real time.
    */
   readonly clockSkewMaxMs: number;
   /** The timeout for directory queries to peers, in milliseconds. */
@@ -37,8 +37,8 @@ export const QUESTIONS_MAX = 10_000;
 /** The maximum number of connectionIds in the "not found" cache. */
 export const NOBODY_IDS_MAX = 10_000;
 /**
- * The maximum combined length of a connection's tag names and values, in characters. Each tag counts as one
- * extra character.
+ * The maximum combined length of a connection's tag names and values, in characters. Each tag adds 1 to this
+ * length.
  */
 export const TAGS_CHARS_MAX = 8_192;
 /** The maximum length of a connection's endpoint, in characters. */

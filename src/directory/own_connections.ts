@@ -15,8 +15,8 @@ export class OwnConnections {
   /** Called after a local connection is removed because another node made a newer claim on its id. */
   readonly #lost: (connection: LocalConnection) => void;
   /**
-   * The connections by handle, in the order of registration. To find a connection by its id, look up its
-   * handle in the table.
+   * The connections by handle, in the order of registration. To find a connection by its id, first get its
+   * handle from `#claims.table`.
    */
   readonly #connections = new Map<number, LocalConnection>();
   #lastHandle = 0;
@@ -24,8 +24,8 @@ export class OwnConnections {
   constructor(claims: Claims, lost: (connection: LocalConnection) => void) {
     this.#claims = claims;
     this.#lost = lost;
-    // This must be the first listener of the table. It removes the connections that this node has lost, so
-    // that the later listeners see only the remaining ones.
+    // This must be the first listener of the table. It removes a local connection whose id another node has
+    // taken over, so that later listeners no longer see that connection.
     claims.onChange((connectionId) => {
       if (claims.table.contested(connectionId)) this.#concede(connectionId);
     });

@@ -1,11 +1,11 @@
 /**
- * Asks all peers whether they have an unknown connection, since the change that announces the connection may
- * still be in flight. Concurrent calls for the same id share one question. The result "not found" is cached
- * for `nobodyTtlMs`.
+ * Asks all peers about a connection that is missing from the local table, since the owner's update may still
+ * be in flight. Concurrent calls for the same id share one question. The result "not found" is cached for
+ * `nobodyTtlMs`.
  *
  * Only the owner answers yes. Its answer contains its claim, and this node adds the claim to the table at
- * once. The owner also sends the same claim as a change, on the same ordered lane. So the answer only
- * delivers the claim earlier; the table ends up the same.
+ * once. The owner also sends the same claim through normal replication, on the same ordered lane. So the
+ * answer only delivers the claim earlier; the table ends up the same.
  */
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
@@ -23,7 +23,7 @@ interface Question {
   deadline: Deadline<Question> | undefined;
 }
 
-/** Sends question `number`, about the connection `id`, to one peer. */
+/** Asks one peer whether it owns the connection `id`. `number` identifies the question. */
 type SendQuestion = (peer: Session, number: number, id: string) => void;
 
 export class Questions {
@@ -64,8 +64,8 @@ export class Questions {
   }
 
   /**
-   * Asks `peers` about `id`, through `send`. Resolves when a peer has the connection, when every peer has
-   * answered no or gone down, after `askTimeoutMs`, or when `signal` fires.
+   * Asks `peers` whether they own the connection `id`. Resolves when a peer has the connection, when every
+   * peer has answered no or gone down, after `askTimeoutMs`, or when `signal` fires.
    */
   ask(
     id: string,
@@ -88,15 +88,15 @@ export class Questions {
   }
 
   /**
-   * Returns the id that `peer` was asked about in question `number`, or undefined if this node expects no
-   * answer from `peer`.
+   * Returns the connectionId that a question asks about, or undefined if the question is not waiting for an
+   * answer from `peer`. `number` identifies the question.
    */
   expects(peer: Session, number: number): string | undefined {
     const question = this.#byNumber.get(number);
     return question?.asked.has(peer) ? question.id : undefined;
   }
 
-  /** Must be called when `peer` has answered no to question `number`. */
+  /** Must be called when `peer` answers that it does not own the connection. */
   denied(peer: Session, number: number): void {
     const question = this.#byNumber.get(number);
     if (question !== undefined) this.#without(question, peer);

@@ -92,8 +92,8 @@ export class Resolver {
     let denied = 0;
     for (;;) {
       const route = await this.resolve(connectionId, signal);
-      // After the owner reports the connection gone, retries only if the id has since been re-registered.
-      // Otherwise the loop might never end.
+      // If the owner has answered that the connection is gone, asks again only for a newer registration of
+      // the id. Otherwise the loop might never end.
       if (route === undefined || route.stamp <= denied) return undefined;
       const { nodeId } = route;
       const own = route.local ? this.#own.get(connectionId) : undefined;
@@ -117,7 +117,8 @@ export class Resolver {
   /** Answers a peer's question, or applies a peer's answer. */
   apply(session: Session, frame: DirectoryFrame): void {
     if (frame.kind === "ask") {
-      // Flushes earlier changes first, because the answer carries a claim that the peer adds to its table.
+      // The answer carries a claim that the peer adds to its table. Sends pending changes first, so that this
+      // claim does not overtake them.
       this.#replication.flush();
       const route = this.lookup(frame.id);
       const claim = route?.local ? { handle: route.handle, stamp: route.stamp } : undefined;

@@ -70,7 +70,6 @@ const LISTING = 21;
  */
 const FILTER_BYTES_MAX = 3 * TAGS_CHARS_MAX;
 
-/** Encodes a frame. */
 export function encodeFrame(frame: DirectoryFrame): Bytes {
   const writer = new ByteWriter();
   switch (frame.kind) {

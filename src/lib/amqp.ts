@@ -11,7 +11,7 @@ export type AmqpModule = Pick<BaseClientModule, "AMQPBaseClient"> & Pick<ViewMod
 export type AmqpView = InstanceType<AmqpModule["AMQPView"]>;
 export type AmqpChannel = Awaited<ReturnType<InstanceType<AmqpModule["AMQPBaseClient"]>["channel"]>>;
 
-/** Loads the package. Rejects with `unsupported` if it is not installed. */
+/** Loads @cloudamqp/amqp-client. Rejects with `unsupported` if it is not installed. */
 export async function loadAmqp(): Promise<AmqpModule> {
   try {
     const { AMQPBaseClient } = await import("@cloudamqp/amqp-client/amqp-base-client");

@@ -37,8 +37,8 @@ export function joinBytes(parts: readonly Uint8Array[]): Bytes {
 const COPIED_BYTES_MAX = 4_096;
 
 /**
- * Returns a plain Uint8Array that shares no buffer with other arrays. Reuses the buffer of `bytes` when
- * `bytes` covers all of it, and copies otherwise.
+ * Returns a plain Uint8Array whose buffer holds only these bytes. Reuses the buffer of `bytes` if `bytes` is
+ * large and covers all of it, and copies otherwise.
  */
 export function ownBytes(bytes: Uint8Array<ArrayBuffer>): Bytes {
   if (bytes.byteLength <= COPIED_BYTES_MAX) return new Uint8Array(bytes);

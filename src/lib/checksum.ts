@@ -30,8 +30,8 @@ export class Checksum {
 }
 
 /**
- * Returns a function in JavaScript that computes a CRC-32. It looks up eight bytes at a time, each in a table
- * of its own ("slicing by 8", Kounavis and Berry, 2005).
+ * Returns a pure JavaScript implementation of CRC-32. It processes eight bytes per step with eight lookup
+ * tables ("slicing by 8", Kounavis and Berry, 2005).
  */
 export function inJavaScript(): Crc32 {
   const table = new Int32Array(256 * STEP_BYTES);

@@ -20,9 +20,9 @@ export interface ClientWebSocketOptions {
   readonly headers: Readonly<Record<string, string>>;
   readonly protocols: readonly string[];
   /**
-   * Whether to mask messages with zeros, which saves a copy of every message. Random masks are only needed to
-   * protect proxies (RFC 6455, 10.3). Works with the ws package; the runtimes' own clients always use random
-   * masks. Default false.
+   * Whether to use an all-zero WebSocket masking key, which saves a copy of every message. Random masks are
+   * only needed to protect proxies (RFC 6455, 10.3). Works with the ws package; the runtimes' own clients
+   * always use random masks. Default false.
    */
   readonly zeroMask?: boolean | undefined;
   /**

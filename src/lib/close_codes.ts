@@ -3,15 +3,15 @@ export const CLOSE = {
   /** The connection ended normally. */
   normal: 1000,
   /**
-   * The node is shutting down. The reason that clients get is JSON: `{"redirect":"ws://..."}` with the URL of
-   * another node, `{"reconnect":true}` or `{}`.
+   * The node is shutting down, draining, or rebalancing its clients. The reason that clients get is JSON:
+   * `{"redirect":"ws://..."}` with the URL of another node, `{"reconnect":true}` or `{}`.
    */
   leaving: 1001,
-  /** The other side violated the protocol between nodes and SDK clients. */
+  /** The other side violated the protocol that SDK clients use to talk to a node. */
   protocolError: 1002,
   /**
-   * Partly received messages, including one from this client, took too much memory. Also sent if too many of
-   * the client's messages wait to be handled and the socket cannot be paused.
+   * The node's memory for partly received messages was full, and this client was sending one of them. Also
+   * sent if too many of the client's messages wait to be handled and the socket cannot be paused.
    */
   unfinished: 1008,
   /** A message from the client exceeded the size limit. */

@@ -136,7 +136,7 @@ function propertiesOf<Value>(fields: Fields<Value>): Property<Value>[] {
   return Object.entries(fields).map(([name, codec]) => ({ name, codec }) as Property<Value>);
 }
 
-/** The member of the union type `Value` whose property `Tag` has the type `Name`. */
+/** The member of the union type `Value` whose property `Tag` has the type `Name`, without that property. */
 type Variant<Value, Tag extends keyof Value, Name> = Value extends unknown
   ? Name extends Value[Tag] ? Omit<Value, Tag> : never
   : never;

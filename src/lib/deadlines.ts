@@ -3,7 +3,8 @@ import { Heap } from "./heap.ts";
 import { TIMER_MS_MAX } from "./limits.ts";
 
 /**
- * Time is divided into periods of this length. All deadlines within one period expire together, at its end.
+ * The timer's firing time is rounded up to a multiple of this interval, so that nearby deadlines expire
+ * together.
  */
 const SLACK_MS = 4;
 /** Cancelled entries are only removed when there are at least this many. */
@@ -89,8 +90,8 @@ export class Deadlines<Item> {
   }
 
   #fire(): void {
-    // `expire` may call `add()`. -Infinity keeps `add()` from starting a timer; the `finally` block starts
-    // it.
+    // `expire` may call `add()`. While `#timerAt` is -Infinity, `add()` starts no timer. The `finally` block
+    // starts the next one.
     this.#timerAt = -Infinity;
     try {
       this.#expireUntil(this.#clock.now());

@@ -9,8 +9,8 @@ import { type ClientWebSocket, openClientWebSocket } from "./client_websocket.ts
 import { type SocketEvent, type StandardWebSocket, wrapWebSocket } from "./standard_socket.ts";
 
 /**
- * After `dial()` has returned, one of these two handlers is called, exactly once. If `cancel()` is called
- * before that, neither is called.
+ * Exactly one of these handlers is called, once, and never before `dial()` returns. After `cancel()`, neither
+ * is called.
  */
 export interface DialHandlers {
   /**
@@ -33,8 +33,8 @@ export interface DialOptions {
   readonly headers?: Readonly<Record<string, string>>;
   readonly protocols?: readonly string[];
   /**
-   * Whether to mask messages with zeros. This saves a copy of each message. Use it only if there is no proxy
-   * between both ends. Default false.
+   * Whether to use an all-zero WebSocket masking key. This saves a copy of each message. Use it only if there
+   * is no proxy between the two ends. Default false.
    */
   readonly zeroMask?: boolean;
   /** The client certificate and trusted CA for a `wss://` URL. Default: the runtime's TLS settings. */
@@ -102,8 +102,8 @@ export const dial: Dialer = (url, handlers, options) => {
   const take = (client: ClientWebSocket): void => {
     ws = client.webSocket;
     holdsSmallWrites = client.holdsSmallWrites;
-    // This listener must be added first. Without it, the `ws` package would throw the error and end the
-    // process.
+    // Adds the error listener before the `close()` below, which can emit an error. In the `ws` package, an
+    // error without a listener ends the process.
     ws.addEventListener("error", onError);
     if (settled) return ws.close();
     ws.addEventListener("open", onOpen);

@@ -10,14 +10,14 @@ import { isServerRuntime } from "./runtime.ts";
  * first.
  */
 export async function awaitDns(host: string, signal: AbortSignal): Promise<void> {
-  // Deno does not need this wait, since it has hundreds of threads for lookups.
+  // Deno has hundreds of threads for lookups, so a few unanswered lookups block nothing.
   if ("Deno" in globalThis || !isServerRuntime()) return;
   const { askDns } = await import("./dns_node.ts");
   await askDns(host, signal);
 }
 
 /**
- * Returns all addresses of `host` as they are written in URLs. Returns an empty list if the runtime cannot
+ * Returns all addresses of `host` (IPv6 addresses in brackets). Returns an empty list if the runtime cannot
  * look up names. Rejects like `awaitDns`, and also if `host` has no address.
  */
 export async function addressesOf(host: string, signal: AbortSignal): Promise<readonly string[]> {

@@ -1,4 +1,4 @@
-/** Looks up host names with node:dns. `dns.ts` explains why there are two functions. */
+/** Looks up host names with node:dns. `dns.ts` explains why `askDns()` runs before `lookUp()`. */
 import dns from "node:dns";
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";

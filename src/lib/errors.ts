@@ -19,7 +19,7 @@ export type ErrorCode =
   | "closed"
   /** There is no Raft leader, or the leader could not be reached in time. Nothing was changed. */
   | "no-leader"
-  /** The caller requested old changes that are no longer stored. */
+  /** A watch on the replicated map needs old changes that are no longer stored. */
   | "compacted"
   /** The deadline passed. */
   | "timeout"
@@ -38,7 +38,7 @@ export type ErrorCode =
   /** The remote request handler threw an error. */
   | "handler-failed";
 
-/** The type `Record` makes the compiler report a missing code. */
+/** All error codes. A `Record` instead of an array, so that the compiler reports a missing code. */
 const ERROR_CODES: Readonly<Record<ErrorCode, true>> = {
   "invalid-option": true,
   "not-running": true,
@@ -60,8 +60,8 @@ const ERROR_CODES: Readonly<Record<ErrorCode, true>> = {
 };
 
 /**
- * Returns `code` if this version of the library knows the code. Otherwise returns "node-lost", because newer
- * nodes may send new codes.
+ * Returns `code`, or "node-lost" if the code is unknown. A node with a newer version of the library may send
+ * unknown codes.
  */
 export function knownErrorCode(code: string): ErrorCode {
   return Object.hasOwn(ERROR_CODES, code) ? code as ErrorCode : "node-lost";

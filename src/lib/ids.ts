@@ -40,6 +40,6 @@ export function checkConnectionIds(action: string, connectionIds: unknown): void
 function isName(value: unknown, bytesMax: number): value is string {
   if (typeof value !== "string" || value.length === 0 || value.length > bytesMax) return false;
   if (!value.isWellFormed() || CONTROL_CHARACTERS.test(value)) return false;
-  // A UTF-16 code unit takes at most three bytes of UTF-8, so short names need not be encoded to be measured.
+  // A UTF-16 code unit takes at most three bytes of UTF-8, so a short name always fits.
   return value.length * 3 <= bytesMax || utf8(value).byteLength <= bytesMax;
 }

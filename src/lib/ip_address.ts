@@ -1,9 +1,6 @@
 /** Parses IP addresses and CIDR ranges (RFC 4632). */
 
-/**
- * Checks whether `address` belongs to one range of addresses. All addresses of a range begin with the same
- * bits.
- */
+/** A CIDR range, as a function that returns whether `address` is in the range. */
 export type IpRange = (address: string) => boolean;
 
 const IPV4 = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
@@ -20,7 +17,7 @@ export function ipNumber(text: string): bigint | undefined {
     return parts.reduce((sum, part) => sum << 8n | BigInt(part), 0xffffn);
   }
   if (!/^[0-9a-f:.]+$/i.test(text)) return undefined;
-  // The URL parser writes an IPv6 address as up to eight groups, and the longest run of zeros as `::`.
+  // The URL parser validates the IPv6 address and normalizes it to hexadecimal groups with at most one `::`.
   const host = URL.parse(`http://[${text}]`)?.hostname.slice(1, -1);
   if (host === undefined) return undefined;
   const [head = [], tail = []] = host.split("::").map((half) => half === "" ? [] : half.split(":"));

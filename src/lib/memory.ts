@@ -22,7 +22,7 @@ const ASSUMED_BYTES = 1_073_741_824;
 export function memoryBytes(): number {
   const { Deno: deno, process: node } = globalThis as RuntimeGlobals;
   const permission = deno?.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });
-  // Does not call `totalmem()` without the permission, because Deno might pause the process to ask the user.
+  // Without `--allow-sys`, calling `totalmem()` could make Deno pause the process to ask for permission.
   if (permission !== undefined && permission.state !== "granted") return ASSUMED_BYTES;
   const totalBytes = node?.getBuiltinModule?.("node:os")?.totalmem();
   if (totalBytes === undefined) return ASSUMED_BYTES;

@@ -7,8 +7,8 @@ import { FlotillaError, shown } from "./errors.ts";
 export type Check = (value: unknown) => boolean;
 
 /**
- * For each option, a check and a description of the valid values. The description follows "must be" in the
- * error message.
+ * For each option, a check and a description of the valid values. The error message reads "<option> must be
+ * <description>".
  */
 export type OptionRules<Options> = {
   readonly [Name in keyof Required<Options>]: readonly [Check, string];

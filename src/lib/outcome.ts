@@ -15,7 +15,7 @@ export type Outcome =
   | "backpressure"
   /** The message is longer than `messageBytesMax`. */
   | "too-large"
-  /** The client does not use the SDK, which requests and framed streams require. */
+  /** The client does not use the SDK, so it cannot receive requests or framed streams. */
   | "unauthorized"
   /** The session with the owner ended before the owner answered. The data may have arrived. */
   | "node-lost"

@@ -12,11 +12,11 @@ interface Mark {
 
 /**
  * Measures throughput in bytes per second, over the last second. During the first second, uses the time
- * elapsed so far.
+ * elapsed so far. Just after a pause, the average includes the whole pause.
  */
 export class Rate {
   #bytes = 0;
-  /** Samples of the byte count, oldest first. About eleven cover the last second. */
+  /** Samples of the byte count, oldest first. At most one is taken per `STEP_MS`. */
   readonly #marks: Mark[];
 
   constructor(now: number) {
@@ -41,7 +41,7 @@ export class Rate {
     return now > at ? ((this.#bytes - bytes) * 1_000) / (now - at) : 0;
   }
 
-  /** Removes old marks, but keeps one that is at least `SPAN_MS` old: the rate is measured from there. */
+  /** Removes old samples, but keeps one that is at least `SPAN_MS` old as the baseline for the rate. */
   #forget(now: number): void {
     while (this.#marks.length > 1 && (this.#marks[1] as Mark).at <= now - SPAN_MS) this.#marks.shift();
   }

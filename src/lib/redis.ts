@@ -3,7 +3,7 @@ import { orFromNpm } from "./npm_package.ts";
 
 export type RedisModule = typeof import("redis");
 
-/** Loads the package. Rejects with `unsupported` if it is not installed. */
+/** Loads node-redis. Rejects with `unsupported` if it is not installed. */
 export async function loadRedis(): Promise<RedisModule> {
   try {
     return await import("redis");
@@ -13,8 +13,8 @@ export async function loadRedis(): Promise<RedisModule> {
 }
 
 /**
- * Returns undefined if node-redis accepts `text` as a URL. Otherwise returns the reason, worded to follow the
- * name of an option. node-redis itself reports an invalid URL only when it connects.
+ * Returns undefined if node-redis accepts `text` as a URL. Otherwise returns the problem, such as "must be
+ * redis://…". node-redis itself reports an invalid URL only when it connects.
  */
 export function faultOfRedisUrl(text: string): string | undefined {
   const url = URL.parse(text);

@@ -1,8 +1,8 @@
 import { type Check, text } from "./option_rules.ts";
 
 /**
- * The secret of a cluster. While it is being changed, a list of two secrets: the node uses the first one, and
- * also accepts nodes that use the second one.
+ * The secret of a cluster. To rotate the secret, pass a list of two: the node uses the first one, and also
+ * accepts nodes that use the second one.
  */
 export type Secret = string | readonly string[];
 

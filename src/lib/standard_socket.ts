@@ -22,7 +22,7 @@ const CLOSE_TIMEOUT_MS = 5_000;
 const DRAIN_POLL_MS_MAX = 8;
 /** The number of polls on consecutive event loop turns before polling backs off. */
 const DRAIN_QUICK_POLLS = 16;
-/** The close code to send instead of one that the runtime refuses to send. */
+/** The fallback close code, used when the runtime rejects the requested one. */
 const CLIENT_CLOSE_CODE = 4000;
 const OPEN = 1;
 
@@ -63,9 +63,9 @@ export interface SocketEvent {
  * which never run inside a call of a Socket method. When a handler fails, the error is logged and the socket
  * closes with 1011. If there is a `drain` handler, a timer runs while bytes are buffered.
  *
- * A closing socket is terminated after 5 s. If `sendsAll` is true, the socket stays open for as long as its
- * buffer keeps draining. Servers must not set `sendsAll`, because a client that reads slowly could hold its
- * socket and buffer indefinitely.
+ * A closing socket is terminated after 5 s. If `sendsAll` is true, this timeout restarts as long as the
+ * socket's buffer keeps draining. Servers must not set `sendsAll`, because a client that reads slowly could
+ * hold its socket and buffer indefinitely.
  */
 export function wrapWebSocket(
   ws: StandardWebSocket,

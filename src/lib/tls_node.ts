@@ -4,14 +4,17 @@ import { readFileSync } from "node:fs";
 import { FlotillaError, reasonOf } from "./errors.ts";
 import type { TlsFiles } from "./tls_files.ts";
 
-/** The content of the files, in PEM format. */
+/** A certificate, its private key and an optional CA certificate, in PEM format. */
 export interface Certificate {
   readonly cert: string;
   readonly key: string;
   readonly ca?: string;
 }
 
-/** Throws `invalid-option` if the files cannot be read, or if the key does not belong to the certificate. */
+/**
+ * Reads the certificate and key files. Throws `invalid-option` if they cannot be read, or if the key does not
+ * belong to the certificate.
+ */
 export function readCertificate({ certFile, keyFile, caFile }: TlsFiles): Certificate {
   const files = [certFile, keyFile, ...caFile === undefined ? [] : [caFile]].map((file) =>
     JSON.stringify(file)

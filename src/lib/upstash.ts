@@ -3,7 +3,7 @@ import { orFromNpm } from "./npm_package.ts";
 
 export type UpstashModule = typeof import("@upstash/redis");
 
-/** Loads the package. Rejects with `unsupported` if it is not installed. */
+/** Loads @upstash/redis. Rejects with `unsupported` if it is not installed. */
 export async function loadUpstash(): Promise<UpstashModule> {
   try {
     return await import("@upstash/redis");

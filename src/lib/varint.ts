@@ -61,7 +61,7 @@ export class ByteWriter {
     this.rest(value);
   }
 
-  /** Writes `value` without its length. */
+  /** Writes `value` without a length prefix. */
   rest(value: Uint8Array): void {
     this.#reserve(value.byteLength);
     this.#bytes.set(value, this.#length);

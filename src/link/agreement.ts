@@ -61,8 +61,8 @@ export function agree(
 }
 
 /**
- * Whether this node agrees to unsealed packets on `path`. `allPrivate` is true if the transport declares all
- * its paths private.
+ * Whether this node allows unencrypted packets on `path`. If `path` is undefined, `allPrivate` says whether
+ * the transport as a whole is private.
  */
 export function allowsPlain(seal: LinkOptions["seal"], allPrivate: boolean, path: Path | undefined): boolean {
   return seal === "never" || (seal === "auto" && (path === undefined ? allPrivate : path.private));
@@ -75,9 +75,9 @@ export function pathEndOf(path: Path | undefined): PathEnd {
 }
 
 /**
- * Whether `path` leads directly to the peer. `peerEnd` is the role that the peer reports for its end. On a
- * direct path, one node has dialed and the other has accepted. If both have dialed, or both have accepted, a
- * third party is relaying their packets.
+ * Whether `path` leads directly to the peer. `peerEnd` is the peer's report of whether it dialed or accepted.
+ * On a direct path, one node has dialed and the other has accepted. If both have dialed, or both have
+ * accepted, a third party is relaying their packets.
  */
 export function isDirect(path: Path | undefined, peerEnd: PathEnd): boolean {
   if (path === undefined) return peerEnd === "none";

@@ -30,7 +30,7 @@ export interface TrafficSecrets {
  * anybody who knows the cluster's name can compute the keys.
  */
 export class ClusterKeys {
-  /** Identifies the cluster without revealing its name. */
+  /** Identifies the cluster: a truncated hash of its name. */
   readonly tag: Bytes;
   readonly #handshakeKey: CryptoKey;
   readonly #proofKey: CryptoKey;
@@ -141,7 +141,7 @@ export async function sha256(...parts: readonly Bytes[]): Promise<Bytes> {
 export interface PacketKey {
   readonly key: CryptoKey;
   readonly iv: Bytes;
-  /** The secret from which the key of the next phase is derived. */
+  /** The secret from which the next `PacketKey` is derived. */
   readonly secret: Bytes;
 }
 
@@ -155,7 +155,7 @@ export async function packetKey(secret: Bytes): Promise<PacketKey> {
   };
 }
 
-/** Returns the nonce of packet `number`: its key's IV, XORed with the number (RFC 9001, 5.3). */
+/** Returns a packet's nonce: the key's IV, XORed with the packet number (RFC 9001, 5.3). */
 export function packetNonce(iv: Bytes, number: number): Bytes {
   const nonce = iv.slice();
   const view = new DataView(nonce.buffer);

@@ -10,8 +10,8 @@
  */
 export type Lane = 0 | 1 | 2;
 /**
- * The lane for short frames, such as answers. It is never full, so services must limit how much they send on
- * it.
+ * The lane for short frames, such as answers to requests. It applies no backpressure, so each service must
+ * limit how much it sends.
  */
 export const CONTROL: Lane = 0;
 export const MESSAGES: Lane = 1;
@@ -32,9 +32,9 @@ export interface Session {
   /** Length of the longest frame that both nodes accept, in bytes. */
   readonly frameBytesMax: number;
   /**
-   * Sends a frame to the service that the peer has registered for `port`. If `head` is given, it is sent
-   * before `frame`, as part of the same frame. So the caller need not copy long content. Do not change the
-   * bytes afterwards.
+   * Sends a frame to the service that the peer has registered for `port`. The optional `head` is prepended to
+   * `frame`, which saves the caller from copying both into one buffer. Do not modify either buffer after the
+   * call.
    *
    * Returns what became of the frame:
    * - `sent`: the frame will be delivered exactly once, unless the session ends before.
@@ -132,8 +132,8 @@ export interface Links {
   /** Returns the sessions with all connected peers. */
   sessions(): Iterable<Session>;
   /**
-   * Returns every peer that has had a session with this node since startup. A peer is omitted once it has
-   * been down for an hour, or 10 s after it left the cluster.
+   * Returns every peer that has had a session with this node since startup. A peer is dropped from the list
+   * after it has been down for an hour, or for 10 s if it announced its shutdown.
    */
   peers(): PeerInfo[];
   peer(nodeId: string): PeerInfo | undefined;
@@ -142,7 +142,7 @@ export interface Links {
   stats(): LinkStats;
 }
 
-/** Counters since the start. */
+/** Counters since this node started. */
 export interface LinkStats {
   packetsSent: number;
   packetsReceived: number;

@@ -34,9 +34,9 @@ export class Gate {
    */
   readonly #paths = new WeakMap<Path, { readonly decryptions: RateLimit; readonly resets: RateLimit }>();
   /**
-   * Limits how many hellos this node answers, since each answer costs a key exchange. There is a limit for
-   * each incarnation. So an attacker who replays hellos from former runs of a peer does not use up the limit
-   * of the peer's current run.
+   * Limits how many `hello` messages this node answers, because each answer costs a key exchange. Each
+   * incarnation of a peer has its own limit, so an attacker cannot lock out the current incarnation by
+   * replaying messages from earlier ones.
    */
   readonly #hellos = new RateLimits({ burst: 32, perSecond: 16 }, 4_096);
   /** Limits how many handshakes this node starts with nodes that have not authenticated themselves. */
@@ -55,9 +55,9 @@ export class Gate {
   }
 
   /**
-   * Decrypts a handshake message from node `from`. Returns undefined if it cannot be used. Refuses a sender
-   * with another secret, cluster name or protocol version. `known` is true if `from` has already proven its
-   * identity on this path.
+   * Decrypts a handshake message from node `from`. Returns undefined if the message is dropped. Refuses a
+   * sender with another secret, cluster name or protocol version. `known` is true if `from` has already
+   * proven its identity on this path.
    */
   async open(
     from: string,

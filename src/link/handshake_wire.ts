@@ -37,7 +37,7 @@ export interface Introduction {
   /** The handshake's id, chosen by the initiator and included in every message of the handshake. */
   readonly attempt: Bytes;
   readonly publicKey: Bytes;
-  /** The tag that the other side must write into its data packets. */
+  /** The id that this side gives the new packet space. The other side writes it into every data packet. */
   readonly tag: number;
   /** How many bytes this side accepts in flight on each bulk lane. */
   readonly windowBytes: number;
@@ -58,7 +58,7 @@ export interface Reply extends Introduction {
   readonly kind: "reply";
   readonly nonce: Bytes;
   readonly pathEnd: PathEnd;
-  /** Whether the responder agrees to unsealed packets. */
+  /** Whether the responder agrees to unencrypted data packets. */
   readonly plain: boolean;
   readonly resumed: boolean;
   readonly sessionId: string;
@@ -70,7 +70,7 @@ export interface Confirm {
   readonly from: string;
   readonly to: string;
   readonly attempt: Bytes;
-  /** Whether the initiator agrees to unsealed packets. */
+  /** Whether the initiator agrees to unencrypted data packets. */
   readonly plain: boolean;
   readonly received: LanePositions;
 }
@@ -159,9 +159,9 @@ export async function sealHandshake(
 }
 
 /**
- * Decrypts and decodes a packet with one of `accepted`, the keys of the cluster. Returns a reason for refusal if the sender has another protocol version,
- * cluster name or secret. Throws `malformed` if the message is invalid although the sender has the right
- * secret.
+ * Decrypts and decodes a packet, trying each of the `accepted` cluster keys. Returns a reason for refusal if
+ * the sender has another protocol version, cluster name or secret. Throws `malformed` if the message is
+ * invalid although the sender has the right secret.
  */
 export async function openHandshake(
   accepted: readonly ClusterKeys[],

@@ -36,7 +36,7 @@ export interface HandshakeLink {
   openSpace(options: PacketSpaceOptions): PacketSpace;
   /** Starts or resumes the session. Called when both sides have proven their identity. */
   commit(agreement: Agreement, space: PacketSpace): void;
-  /** Called when this node's attempt has failed. */
+  /** Called when a handshake that this node started has failed. */
   failed(reason: "timeout" | Refuse["reason"]): void;
 }
 
@@ -44,12 +44,12 @@ interface Attempt {
   readonly id: Bytes;
   readonly deadline: number;
   hello: { readonly message: Hello; readonly core: Bytes; readonly ephemeral: Ephemeral } | undefined;
-  /** The packet that is retransmitted until the peer answers: first the hello, later the confirm. */
+  /** The packet that is retransmitted until the peer answers: first `hello`, then `confirm`. */
   packet: Bytes | undefined;
   repeatMs: number;
   timer: Timer | undefined;
   replied: boolean;
-  /** The path on which the reply arrived. Until then it is undefined, and the hello is sent on all paths. */
+  /** The path on which the peer's reply arrived. Before the reply, `hello` is sent on all paths. */
   path: Path | undefined;
   /** Set when this node accepts the `reply` and sends the `confirm` message. */
   agreed: { readonly agreement: Agreement; readonly space: PacketSpace } | undefined;
@@ -58,7 +58,10 @@ interface Attempt {
 const REPEAT_FIRST_MS = 200;
 const REPEAT_MAX_MS = 2_000;
 
-/** The side of a handshake that sends the hello and the confirm. Runs at most one attempt at a time. */
+/**
+ * The side that starts a handshake: sends `hello`, waits for `reply`, then sends `confirm`. Runs at most one
+ * attempt at a time.
+ */
 export class Initiator {
   readonly #node: LocalNode;
   readonly #keys: ClusterKeys;
@@ -75,21 +78,23 @@ export class Initiator {
     return this.#attempt !== undefined;
   }
 
-  /** Whether this node has sent its confirm and waits for the first packet in the new packet space. */
+  /**
+   * Whether this node has sent the `confirm` message and is waiting for the first packet in the new packet
+   * space.
+   */
   get confirmed(): boolean {
     return this.#attempt?.agreed !== undefined;
   }
 
-  /** Whether the current attempt depends on `path`. */
+  /** Whether the peer replied on `path`, so that the current handshake can finish only on that path. */
   needs(path: Path | undefined): boolean {
     return this.#attempt?.replied === true && this.#attempt.path === path;
   }
 
   /**
-   * Whether this node's current attempt wins over the peer's attempt, which began with `hello`. The attempt
-   * of the node with the lower nodeId wins. There is one exception: if the peer has restarted since it
-   * replied to this node's attempt, the peer's attempt wins. The restarted peer does not know this node's
-   * attempt, and would not answer its confirm.
+   * Breaks the tie when both nodes start a handshake at once: returns true if this node's handshake wins. The
+   * node with the lower nodeId wins, unless the peer's `hello` shows that the peer replied and then
+   * restarted. A restarted peer has forgotten this node's handshake and cannot complete it.
    */
   winsOver(hello: Hello): boolean {
     if (this.#attempt === undefined || this.#node.nodeId > this.#link.nodeId) return false;
@@ -128,8 +133,9 @@ export class Initiator {
   }
 
   /**
-   * Called when a packet has arrived in `space`. If that is the packet space of the current attempt, the peer
-   * has accepted the confirm: ends the attempt and returns the agreement. Otherwise returns undefined.
+   * Called when a packet has arrived in `space`. A packet in the current handshake's space proves that the
+   * peer accepted the `confirm` message. In that case, completes the handshake and returns the agreed
+   * parameters. Otherwise returns undefined.
    */
   settle(space: PacketSpace): Agreement | undefined {
     const agreed = this.#attempt?.agreed;
@@ -149,8 +155,8 @@ export class Initiator {
       this.#node.dropped("relayed");
       return path?.close("a third party relays this path");
     }
-    // Another process with the peer's nodeId may have replied. Ignores that reply while the connected peer is
-    // alive.
+    // The reply may come from a second process that uses the peer's nodeId. Ignores such a reply if the
+    // process that is already connected still answers pings.
     const known = this.#link.session;
     if (known !== undefined && known.incarnation !== reply.incarnation && await known.answers()) return;
     // If the path of this reply has closed, the attempt continues with the other paths.

@@ -5,7 +5,7 @@ import { type Fragment, FRAGMENT_BYTES_MAX, weightOf } from "./packet.ts";
 
 /** A fragment and the state of its delivery. */
 export interface OutboundFragment extends Fragment {
-  /** The total weight of the lane's fragments up to and including this one (see `weightOf`). */
+  /** The byte offset in the lane at which this fragment ends, with sizes counted by `weightOf`. */
   readonly endOffset: number;
   acknowledged: boolean;
   /** The number of the last packet that carried this fragment. -1 while the fragment waits to be sent. */
@@ -14,8 +14,8 @@ export interface OutboundFragment extends Fragment {
 
 /**
  * The sending end of a lane. Cuts frames into numbered fragments and keeps them until the peer acknowledges
- * them. Sends new fragments only while all bytes since the oldest unacknowledged fragment fit into the peer's
- * window.
+ * them. New fragments must fit into the peer's receive window, which starts at the oldest unacknowledged
+ * fragment.
  */
 export class LaneSender {
   readonly #lane: Lane;

@@ -234,8 +234,8 @@ export class ClusterLinks implements Links {
   }
 
   /**
-   * Handles a hint that node `nodeId` is reachable. A hint with a `path` is not rate-limited, because the
-   * sender must already keep a socket open for each path.
+   * Handles an unauthenticated report that node `nodeId` is reachable. Reports with a `path` need no rate
+   * limit, because each path costs an attacker an open socket.
    */
   #hinted(nodeId: string, path: Path | undefined): void {
     if (path === undefined && !this.#peers.has(nodeId) && this.#gate?.admitsNewcomer() !== true) return;
@@ -267,7 +267,7 @@ export class ClusterLinks implements Links {
   /** Checks for every peer how long it has been silent. */
   #tick(): void {
     const now = this.#node.clock.now();
-    // If this process was paused, its peers only seem silent, because it could not receive their packets.
+    // A paused process reads no packets, so the pause must not count towards the peers' idle timeouts.
     if (this.#node.wasPaused(this.#tickedAt, now)) {
       for (const peer of this.#peers.values()) peer.restartTimeout(now);
     }

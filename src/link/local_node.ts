@@ -83,8 +83,8 @@ export class LocalNode {
   }
 
   /**
-   * Whether this process was paused after `since`. This node assumes a pause when the next tick is overdue by
-   * at least a ping interval.
+   * Whether this process was paused after `since`. A pause is assumed when the periodic check of the peers
+   * (`nextTickAt`) is at least one ping interval late.
    */
   wasPaused(since: number, now: number): boolean {
     if (now - this.nextTickAt >= this.options.pingIntervalMs) this.#resumedAt = now;

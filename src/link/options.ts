@@ -14,7 +14,10 @@ export interface LinkOptions {
   readonly pingIntervalMs: number;
   /** A session ends after this many ms of silence. Default 5,000. */
   readonly peerTimeoutMs: number;
-  /** How many bytes a peer may have in flight to this node on each bulk lane. Default 2 MiB. */
+  /**
+   * How many bytes a peer may have in flight to this node on each bulk lane. Default 2 MiB. On a lossy
+   * transport, this window shrinks as more peers connect, but is always at least 64 KiB.
+   */
   readonly laneWindowBytes: number;
   /** How many bytes may be queued on a bulk lane before `send()` returns `full`. Default 4 MiB. */
   readonly laneQueueBytes: number;

@@ -32,7 +32,7 @@ export function fragmentBytesMaxIn(packetBytesMax: number): number {
  * control lane, then those of the two bulk lanes. The bulk lanes take turns at being first.
  */
 export class Packer {
-  /** How many bytes of items fit into one packet. */
+  /** The payload capacity of one packet, in bytes. */
   readonly packetBytes: number;
   /** Whether the next packet must contain an acknowledgement. */
   ackOwed = false;
@@ -55,7 +55,7 @@ export class Packer {
     return true;
   }
 
-  /** Drops the acknowledgement, ping and datagrams that belong to the former packet space. */
+  /** Drops the pending acknowledgement and datagrams. Called when the packet space closes. */
   reset(): void {
     this.ackOwed = false;
     this.#datagrams = [];
@@ -69,8 +69,9 @@ export class Packer {
     const ack = this.ackOwed && space.received.ranges.length > 0 ? space.received.ranges.slice() : undefined;
     const { pingOwed } = this;
     this.ackOwed = this.pingOwed = false;
-    // If the kernel delays small writes, each packet gets a ping. The peer's answer then carries the TCP
-    // acknowledgement, for which the next small write would otherwise wait up to 40 ms.
+    // With Nagle's algorithm, a small write waits for the TCP ACK of the previous write, which the peer's
+    // kernel may delay by 40 ms. A ping in every packet makes the peer answer at once, and the answer carries
+    // that ACK.
     const ping = pingOwed || space.path?.holdsSmallWrites === true;
     let room = this.packetBytes - ackBytes(ack) - (ping ? PING_BYTES : 0);
     const datagrams: Datagram[] = [];

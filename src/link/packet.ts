@@ -24,9 +24,9 @@ export const PACKET = {
    * only logs it.
    */
   refuse: 4,
-  /** `type`: tells other nodes that the sender is reachable. */
+  /** Only the type byte. Tells other nodes that the sender is reachable. */
   announce: 5,
-  /** `type | tag u32`: the sender does not know the tag. The receiver may start a new handshake. */
+  /** `type | tag u32`: the response to a data packet with an unknown tag. It may trigger a new handshake. */
   reset: 6,
 } as const;
 

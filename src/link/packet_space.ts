@@ -126,7 +126,10 @@ export class PacketSpace {
   }
 }
 
-/** Returns the tag in a data packet, or undefined if the packet is too short. */
+/**
+ * Returns the tag of a data packet, which identifies its packet space. Returns undefined if the packet is too
+ * short.
+ */
 export function tagOf(packet: Bytes): number | undefined {
   return packet.byteLength < DATA_HEADER_BYTES ? undefined : getUint32(packet, 2);
 }

@@ -16,7 +16,7 @@ import { LinkSession, type SessionLink } from "./session.ts";
 
 /** A peer is suspect after this many ping intervals of silence. */
 const SUSPECT_INTERVALS = 2.5;
-/** The node with the higher nodeId waits this long for the other node's hello before it sends its own. */
+/** The node with the higher nodeId delays its handshake by this long, to let the other node start first. */
 const YIELD_MS = 100;
 /** How long `peers()` lists a peer that is down. */
 const PEER_MEMORY_MS = 3_600_000;
@@ -41,10 +41,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   readonly #responder: Responder;
   /** The open paths whose other end claims to be the peer, oldest first. */
   readonly #paths = new Set<Path>();
-  /**
-   * Only for transports without separate paths: whether the peer was reachable according to the transport's
-   * last hint.
-   */
+  /** Whether the peer seems reachable. Used instead of `#paths` if the transport has no separate paths. */
   #reachable = false;
   #session: LinkSession | undefined;
   /** The peer's incarnation in the latest session. */
@@ -129,8 +126,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
     const session = this.#session;
     const space = session?.space;
     if (space !== undefined && space.path === path) {
-      // First handles the packets that arrived before the path closed. One of them may say that the peer
-      // stops.
+      // First handles the packets that arrived before the path closed. One of them may be the peer's shutdown
+      // notice.
       space.whenOpened(() => {
         if (session?.space !== space) return;
         this.quality.interrupted(this.#node.clock.now());
@@ -189,7 +186,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     }
     if (!agreement.resumed) {
       this.end(this.#session?.incarnation === agreement.incarnation ? "session-unknown" : "restarted");
-      // A service may have stopped the links in its `down()`.
+      // `end()` calls each service's `down()`, which may have called `Links.stop()`.
       if (this.#stopped) return space.close();
     }
     const session = this.#session ??= new LinkSession(agreement, this.#node, this);
@@ -268,9 +265,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     return Math.max(1, this.#lastHeardAt + this.#node.options.peerTimeoutMs - now);
   }
 
-  /**
-   * Restarts the timeout. Called after a pause of this process, during which it could not receive packets.
-   */
+  /** Restarts the session's idle timeout. Called after this process was paused and could not read packets. */
   restartTimeout(now: number): void {
     this.#lastHeardAt = now;
   }

@@ -57,8 +57,8 @@ export class SealedProtection implements Protection {
   async open(packet: Bytes): Promise<Bytes | undefined> {
     if (packet[0] !== PACKET.sealed) return undefined;
     const phase = packet[1] as number;
-    // Anybody can forge the phase in a header. So this node changes to the next key only after that key has
-    // decrypted a packet.
+    // Anybody can forge the key phase in a header, so this node switches to the next key only after that key
+    // has decrypted a packet.
     const ahead = (phase - this.#receivePhase) & 0xff;
     if (ahead === 0) return await openWith(this.#receiveKey, packet);
     if (ahead === 0xff && this.#previousKey !== undefined) return await openWith(this.#previousKey, packet);

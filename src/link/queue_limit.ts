@@ -25,10 +25,10 @@ export class QueueLimit {
   sample(inFlightBytes: number, rttMs: number): void {
     this.#shortestRttMs = Math.min(this.#shortestRttMs, rttMs);
     const rttMsMax = this.#shortestRttMs + WAIT_MS_MAX;
-    // The path has carried `inFlightBytes` in `rttMs`. At the same speed, it carries `bytes` in `rttMsMax`.
+    // How many bytes the path can deliver within `rttMsMax` at the measured throughput.
     const bytes = inFlightBytes * rttMsMax / rttMs;
-    // Only a long round trip may lower the limit. A short one with few bytes in flight does not show how
-    // many bytes the path can carry.
+    // Lowers the limit only if the round trip exceeded `rttMsMax`. With a shorter round trip, low throughput
+    // may just mean that there was little to send.
     this.#bytes = Math.max(rttMs > rttMsMax ? BYTES_MIN : this.#bytes, bytes);
   }
 }

@@ -32,7 +32,7 @@ export interface RecoveryHandler {
   wasPaused(since: number, now: number): boolean;
 }
 
-/** A packet is lost if the peer has acknowledged one that was sent this many packets later (6.1.1). */
+/** Packet n counts as lost once packet n + `PACKET_THRESHOLD` or a later one is acknowledged (6.1.1). */
 const PACKET_THRESHOLD = 3;
 /** After this many probes without an acknowledgement, the congestion window is reset (7.6.1). */
 const PERSISTENT_PROBES = 3;
@@ -55,14 +55,14 @@ export class Recovery {
    * acknowledgement.
    */
   readonly #sent = new Deque<SentPacket | undefined>();
-  /** The number of the first packet in `#sent`. */
+  /** The packet number of the first element of `#sent`. */
   #base = 0;
   #largestAcked = -1;
   #inFlight = 0;
   #inFlightBytes = 0;
   /** When this node last sent a packet that needs an acknowledgement. */
   #lastSentAt = 0;
-  /** When the next packet will be declared lost. */
+  /** When the oldest packet in flight will count as lost. Set only if a later packet was acknowledged. */
   #lossAt: number | undefined;
   /** How many probes were sent since the last acknowledgement. */
   #probes = 0;

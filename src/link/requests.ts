@@ -4,7 +4,7 @@ import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { takeRange } from "../lib/take_range.ts";
 import type { Session } from "./contract.ts";
 
-/** The session with the node that answers. For requests to this node itself, the caller passes a stand-in. */
+/** The session on which a request is sent. Requests to this node itself use a placeholder object. */
 type Target = Pick<Session, "live">;
 
 interface Request<Answer> {
@@ -39,7 +39,7 @@ export class Requests<Answer> {
   }
 
   /**
-   * Calls `send` with the number of a new request and resolves with the peer's answer. `action` completes
+   * Allocates a request number, passes it to `send`, and resolves with the peer's answer. `action` completes
    * "cannot …" in error messages. Rejects with `timeout` after `timeoutMs` milliseconds, `aborted` when
    * `signal` fires, `node-lost` when the session ends, and `backpressure` when too many requests are in
    * flight on this session.

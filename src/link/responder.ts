@@ -41,8 +41,8 @@ interface PeerAttempt {
   /** Whether this node is verifying a `confirm` message of this attempt. */
   confirming: boolean;
   /**
-   * The id of this node's session with another incarnation of the peer. Set only if that incarnation did not
-   * answer a ping.
+   * The id of an existing session in which the peer's previous incarnation did not answer pings. Stored so
+   * that `#isTaken` does not ping that incarnation again.
    */
   deadSessionId: string | undefined;
 }
@@ -54,7 +54,7 @@ interface PeerAttempt {
  */
 const ATTEMPTS_MAX = 32;
 
-/** The side of a handshake that replies to hellos and accepts confirms. */
+/** The side that answers a handshake: receives `hello`, sends `reply`, then verifies `confirm`. */
 export class Responder {
   readonly #node: LocalNode;
   readonly #link: HandshakeLink;
@@ -79,8 +79,8 @@ export class Responder {
     keys: ClusterKeys,
     path: Path | undefined,
   ): Promise<void> {
-    // If this node's own handshake takes precedence, sends its hello over `path` too, in case the peer has
-    // not received it.
+    // If this node has also started a handshake and wins the tie, it repeats its own `hello` on `path`,
+    // because the peer may have missed it.
     if (this.#initiator.winsOver(hello)) return this.#initiator.tryPath(path);
     const id = hex(hello.attempt);
     const known = this.#find(id, path);
@@ -131,15 +131,15 @@ export class Responder {
     attempt.confirming = true;
     const { keys, hello, answer } = attempt;
     const genuine = await keys.verify("initiator", await sha256(answer.transcript, core), proof);
-    // Since the hello, this node may have started a session with another incarnation of the peer.
+    // Checks again, because another process with the peer's nodeId may have connected during this handshake.
     if (genuine && await this.#isTaken(attempt)) return await this.#refuse(attempt, "id-in-use");
-    // If both nodes have started a handshake and sent a confirm, they must agree on which handshake wins.
+    // If both nodes have sent a `confirm` message, they must agree on which of the two handshakes wins.
     const ownWins = this.#initiator.confirmed && this.#initiator.winsOver(hello);
     if (!genuine || ownWins || !this.#attempts.includes(attempt)) {
       attempt.confirming = false;
       return;
     }
-    // Drops this attempt and all older ones, so that a late confirm cannot replace the new session.
+    // Drops this attempt and all older ones, so that a late `confirm` message cannot replace the new session.
     this.#attempts = this.#attempts.slice(this.#attempts.indexOf(attempt) + 1).filter(({ id }) =>
       id !== attempt.id
     );

@@ -9,7 +9,7 @@ import type { DownReason, LinkService, Session } from "./contract.ts";
 export class Services {
   readonly #logger: Logger;
   readonly #byPort = new Map<number, LinkService>();
-  /** Only set while `up()` runs: the new session, and how many services have been called for it so far. */
+  /** While `up()` runs: the new session, and how many services have been told about it so far. */
   #starting: { readonly session: Session; called: number } | undefined;
 
   constructor(logger: Logger) {
@@ -33,8 +33,8 @@ export class Services {
   }
 
   /**
-   * Calls `call` for every service, but stops when the session has ended. Returns false if a service threw an
-   * error.
+   * Passes each service to `call`, and skips the remaining services if the session ends. Returns false if a
+   * service threw an error.
    */
   tell(session: Session, call: (service: LinkService) => void): boolean {
     let accepted = true;
@@ -57,7 +57,8 @@ export class Services {
 
   /** Reports the end of a session to every service that was notified of its start. */
   down(session: Session, reason: DownReason): void {
-    // If a service ended the session in its `up()`, the services after it do not know the session.
+    // If a service ended the session in its `up()`, the remaining services were never told that the session
+    // started.
     const called = this.#starting?.session === session ? this.#starting.called : this.#byPort.size;
     for (const service of [...this.#byPort.values()].slice(0, called)) {
       this.#guarded(session, () => service.down?.(session, reason));

@@ -38,7 +38,7 @@ const END_COPIES_LOSSY = 3;
 /** How many pings `answers()` sends. Several, because the transport may lose one. */
 const PROBE_PINGS = 4;
 
-/** The part of a node that its sessions need. */
+/** The subset of `LocalNode` that sessions depend on. */
 export interface SessionNode {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -50,7 +50,7 @@ export interface SessionNode {
   wasPaused(since: number, now: number): boolean;
 }
 
-/** The part of a link that its session needs. */
+/** The subset of `PeerLink` that a session depends on. */
 export interface SessionLink {
   /** The peer's nodeId. */
   readonly nodeId: string;
@@ -365,8 +365,8 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Sends a due acknowledgement after the current turn of the event loop. Does nothing if another packet has
-   * carried the acknowledgement by then, for example the packet with the answer to a message.
+   * Delays a pending acknowledgement until after this turn of the event loop, so that it can share a packet
+   * with outgoing data. If no packet has carried it by then, sends it alone.
    */
   #acknowledgeSoon(): void {
     if (this.#recovery !== undefined) this.#armRecovery(this.#recovery);
@@ -386,10 +386,7 @@ export class LinkSession implements Session {
     });
   }
 
-  /**
-   * Sends everything that the windows of the lanes and the limit for bytes in flight allow. With `isLast`,
-   * ignores the limit for bytes in flight.
-   */
+  /** Sends as much as flow control and congestion control allow. `isLast` bypasses congestion control. */
   #flush(isLast = false): void {
     const space = this.#space;
     const recovery = this.#recovery;

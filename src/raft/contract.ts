@@ -16,7 +16,7 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Node details and client load, which the rest of the node supplies to Raft. */
+/** Lets Raft look up a node's public URL and draining state, and this node's load. */
 export interface NodeKnowledge {
   describe(nodeId: string): { readonly publicUrl: string | null; readonly draining: boolean };
   /** This node's share of all client connections in the cluster, from 0 to 1. */
@@ -34,7 +34,8 @@ export interface RaftPart {
   /** The replicated map. Throws `unsupported` on a witness, which does not hold the state. */
   readonly map: ReplicatedMap;
   /**
-   * Supplies Raft with node details and client load. Set by `ClusterManager`, which is created after Raft.
+   * Raft's source for public URLs, draining states and load. Set by `ClusterManager`, which is created after
+   * Raft.
    */
   knowledge: NodeKnowledge;
   readonly isLeader: boolean;
@@ -219,8 +220,7 @@ export interface ReplicatedMap {
   readonly revision: number;
   /**
    * The id of the cluster; null while this node belongs to none. It changes when the nodes form a new cluster
-   * or re-form the old one. After such a change, revisions that were read before it may refer to other
-   * values.
+   * or re-form the old one. Revisions that were read under different cluster ids are not comparable.
    */
   readonly clusterId: string | null;
 }

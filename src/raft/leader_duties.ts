@@ -101,7 +101,8 @@ export class LeaderDuties {
     const [raftId = NO_ID] = others, identity = peers.byRaftId(raftId)?.identity;
     if (others.length !== 1 || identity === undefined) return this.#handover.reset();
     if (!this.#handover.isDue(roster.score(), identity.score, clock.now())) return;
-    // Waits until the other node has the whole log, because a leader accepts no writes while it hands over.
+    // Waits until the other node has all committed entries, because a leader accepts no writes while it hands
+    // over.
     if (member.matchOf(raftId) < member.raw.status().commit) return;
     this.#handover.reset();
     member.raw.transferLeader(raftId);

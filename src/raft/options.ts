@@ -4,7 +4,8 @@ import { FlotillaError } from "../lib/errors.ts";
 export interface RaftNodeOptions {
   /**
    * How long a follower waits for a message from a leader before it starts an election, in ms. The actual
-   * time is random: at least this long, and at most twice as long. Default 500.
+   * time is random: one to two times this value, or up to three times if exactly two nodes can lead
+   * (member/score.ts). Default 500.
    */
   readonly electionTimeoutMs: number;
   /**
@@ -14,7 +15,8 @@ export interface RaftNodeOptions {
   /** How long a read or write may take if the call has no `timeoutMs`, in ms. Default 5,000. */
   readonly proposalTimeoutMs: number;
   /**
-   * After a voter has been down for this many ms, a learner with a complete log replaces it. Default 60,000.
+   * After a voter has been down for this many ms, a learner that is nearly caught up replaces it. Default
+   * 60,000.
    */
   readonly voterReplaceAfterMs: number;
   /** How many nodes must be connected before they form a cluster. Default: all nodes in the node's list. */
@@ -29,7 +31,9 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
   bootstrapExpect: undefined,
 };
 
-/** Maximum number of entries in a node's list of peers. The cluster itself can have more nodes. */
+/**
+ * Maximum number of nodes in a node's list, counting the node itself. The cluster itself can have more nodes.
+ */
 export const LISTED_NODES_MAX = 256;
 /** The nodeId under which a Redis witness appears in the list of members. No node may use this nodeId. */
 export const REDIS_WITNESS = "redis:witness";

@@ -1,6 +1,6 @@
 /**
  * A node's Raft component. This class connects the other parts of this folder: it passes messages between the
- * links and this node's member, and does the pending work at the end of each turn of the event loop.
+ * links and this node's `RaftMember`, and does the pending work at the end of each turn of the event loop.
  * README.md explains the parts.
  */
 import type { Clock, Timer } from "../lib/clock.ts";
@@ -51,12 +51,13 @@ export interface RaftNodeContext {
    */
   readonly openStorage: (hasFailed: boolean) => RaftStorage | Promise<RaftStorage>;
   /**
-   * Returns the nodes with which this node may form a cluster. Called again whenever they may have changed.
+   * Returns the nodes with which this node may form a cluster. Called repeatedly, because the list may
+   * change.
    */
   readonly expected: () => Expectation;
   /**
    * The tie-breaking witness of a two-node cluster: the nodeId of a witness process, or a function that opens
-   * the store with the witness's record, for example in Redis. Default: no witness.
+   * a store, such as Redis, for the witness's voting state. Default: no witness.
    */
   readonly witness?: string | (() => Records) | undefined;
 }
@@ -179,7 +180,11 @@ export class RaftNode implements LinkService, RaftPart {
     this.#schedule();
   }
 
-  /** Rejects all waiting calls with `not-running` and closes the storage. A second call does nothing. */
+  /**
+   * Rejects all pending calls and closes the storage. Pending writes reject with `timeout` if they were
+   * already proposed, and otherwise with `no-leader`. Other calls reject with `not-running`. Calling `stop()`
+   * again does nothing.
+   */
   stop(): void {
     if (this.#state === "stopped") return;
     this.#state = "stopped";
@@ -236,9 +241,9 @@ export class RaftNode implements LinkService, RaftPart {
   // --- Requests ---
 
   /**
-   * Hands the leadership to `nodeId`; without a nodeId, to the other connected voter with the longest log.
-   * Resolves when that node leads. Rejects with `not-found` if there is no such voter. May also reject with
-   * `no-leader`, `timeout`, `aborted` or `not-running`.
+   * Hands the leadership to `nodeId`, or by default to another connected voter. If this node leads, the
+   * default is the voter with the longest log. Resolves when the chosen node leads. Rejects with `not-found`
+   * if there is no such voter. May also reject with `no-leader`, `timeout`, `aborted` or `not-running`.
    */
   async transferLeadership(nodeId?: string, options: WaitOptions = {}): Promise<void> {
     await this.#requests.transferLeadership(nodeId, options);
@@ -306,7 +311,7 @@ export class RaftNode implements LinkService, RaftPart {
     if (isGenuine && active?.state.clusterId === clusterId) active.step(message);
     this.#schedule();
     if (message.type !== "snapshot") return;
-    // Installs the snapshot now, so that later messages of this turn find the new state.
+    // Installs the snapshot now, before any further message is handled.
     this.#work();
     // The leader sends no entries until it gets this `snapshot-taken` frame. If the snapshot was not
     // installed, the leader will send another one.

@@ -25,7 +25,7 @@ export interface ClaimsOptions {
  */
 export class Claims {
   readonly table: ClaimTable;
-  /** The owner that stands for this node in the table. */
+  /** This node's `Owner` object in the table. */
   readonly self: Owner;
   readonly stamps: HybridClock;
   /** The changes of this node's own claims. */
@@ -53,8 +53,8 @@ export class Claims {
     const { table, self } = this;
     let stamp = this.stamps.next();
     const winner = table.winner(id);
-    // The new claim must win against the current winner, even if the winner's stamp is so far ahead of the
-    // clock that `stamps` ignores it.
+    // The new claim must win against the current winner, even if `stamps.observe()` ignored the winner's
+    // stamp for being too far in the future.
     if (winner !== NONE) stamp = Math.min(STAMP_MAX, Math.max(stamp, table.stampAt(winner) + 1));
     table.put(self, id, handle, stamp, value);
     this.log.put(id, handle, stamp, value);
@@ -108,9 +108,8 @@ export class Claims {
   }
 
   /**
-   * Continues to recount the table's claims, a limited number of slots per call. The call that finishes the
-   * recount corrects wrong counts and digests, and returns how many owners were affected. Other calls return
-   * 0.
+   * Runs one step of an incremental recount of the table's claims. The call that finishes the recount
+   * corrects wrong counts and digests, and returns how many owners were affected. Other calls return 0.
    */
   verify(): number {
     return this.table.recount(VERIFY_SLOTS_PER_CALL)?.size ?? 0;

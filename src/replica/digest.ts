@@ -1,7 +1,7 @@
 /**
- * A digest of a set of claims: two 32-bit sums over different hashes of each claim. It does not depend on the
- * order of the claims, and adding or removing one takes constant time. It detects bugs and lost changes. It
- * need not detect attacks, because the links protect the frames against them.
+ * A digest of a set of claims: two 32-bit sums of hashes of each claim's id, handle and stamp. The digest
+ * does not depend on the order of the claims, and adding or removing one takes constant time. It detects bugs
+ * and lost changes. It need not detect tampering, because the links between nodes already do.
  */
 export interface Digest {
   /** How many claims are in the set. */

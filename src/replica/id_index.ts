@@ -12,7 +12,7 @@ export class IdIndex {
   readonly #ids: readonly string[];
   readonly #seed: number;
   /**
-   * The places of the hash table. Each contains a slot plus one, or 0 if the place is free. The length is a
+   * The buckets ("places") of the hash table. Each holds `slot + 1`, or 0 if it is empty. The length is a
    * power of two.
    */
   #places = new Int32Array(SIZE_AT_FIRST);
@@ -68,7 +68,7 @@ export class IdIndex {
     this.#places[hole] = 0;
   }
 
-  /** Returns the place of `id`, or the free place where `id` has to be inserted. */
+  /** Returns the bucket that holds `id`, or the empty bucket where `id` has to be inserted. */
   #placeOf(id: string, hash: number): number {
     const mask = this.#places.length - 1;
     let place = hash & mask;

@@ -66,8 +66,8 @@ export class ChangeLog {
   }
 
   /**
-   * Returns the finished frame that starts with the change after `number`, or undefined if the log has no
-   * such frame.
+   * Returns the sealed frame whose first change has the sequence number `number + 1`, or undefined if the log
+   * has no such frame.
    */
   after(number: number): LogFrame | undefined {
     let low = 0;

@@ -42,7 +42,7 @@ export class ClaimReceiver {
     this.owner = claims.table.open(session.nodeId);
   }
 
-  /** Applies a claim of the peer. */
+  /** Stores one of the peer's claims in the table. */
   put({ id, handle, stamp, value }: Claim): void {
     this.#claims.stamps.observe(stamp);
     if (this.#claims.table.put(this.owner, id, handle, stamp, value)) this.#claims.changed(id);
@@ -88,7 +88,7 @@ export class ClaimReceiver {
     this.#confirmIfApplied();
   }
 
-  /** Handles the peer's request to confirm change `number` once this node has applied it. */
+  /** Handles a `confirm` frame: replies once this node has applied the peer's changes up to `number`. */
   confirm(number: number): void {
     this.#toConfirm = number;
     this.#confirmIfApplied();

@@ -48,7 +48,7 @@ export class Replication {
   #behind: Timer | undefined;
   #flushing = false;
 
-  /** `port` is the link port of the service that passes frames to this object. */
+  /** Sends its frames on the link port `port`. The caller must pass incoming frames to `frame()`. */
   constructor(
     port: number,
     claims: Claims,
@@ -92,7 +92,7 @@ export class Replication {
     return undefined;
   }
 
-  /** Returns the owner of the claims of node `nodeId`, or undefined if there is no session with that node. */
+  /** Returns the `Owner` object of this node or of a connected peer. Undefined for any other `nodeId`. */
   ownerOf(nodeId: string): Owner | undefined {
     if (nodeId === this.#claims.self.nodeId) return this.#claims.self;
     for (const { owner } of this.receivers()) if (owner.nodeId === nodeId) return owner;
@@ -106,14 +106,14 @@ export class Replication {
   }
 
   /**
-   * Resolves when all connected peers have applied the changes that this node has made so far. Stops waiting for
-   * a peer that goes down, or that is reported to `suspect()`.
+   * Resolves when all connected peers have applied the changes that this node has made so far. Stops waiting
+   * for a peer that disconnects or is suspected to have failed.
    */
   confirmed(): Promise<void> {
     const { number } = this.#claims.log;
     const latest = this.#confirmations.at(-1);
     if (latest?.number === number) return latest.promise;
-    // Calls share one promise until the request for confirmation is sent to the peers.
+    // All calls before the next `flush()` share one promise.
     const unasked = latest?.isAsked === false ? latest : undefined;
     const waiting = unasked?.waiting ?? new Set<Session>();
     for (const [session, { confirmed, isSuspect }] of this.#peers) {

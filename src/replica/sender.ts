@@ -12,9 +12,8 @@ import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
  * If claims change during the snapshot, the log's frames are sent before the next piece. So each piece
  * contains the current claims, and the peer can apply all frames in the order in which they arrive.
  *
- * At most about `LANE_PENDING_BYTES_MAX` bytes of the table wait on the control lane. If a peer is too slow,
- * this class continues later from the log, or with a new snapshot if the log no longer has the changes that
- * the peer needs.
+ * Sending pauses while `LANE_PENDING_BYTES_MAX` bytes are queued on the control lane. If the log drops unsent
+ * changes during the pause, the peer gets a new snapshot.
  */
 export class ClaimSender {
   readonly #session: Session;
@@ -50,8 +49,8 @@ export class ClaimSender {
   }
 
   /**
-   * Sends frames until the lane's backlog reaches `LANE_PENDING_BYTES_MAX`. Returns whether the peer has now
-   * been sent everything. Call `ChangeLog.seal()` first.
+   * Sends frames until the lane's backlog reaches `LANE_PENDING_BYTES_MAX`. Returns true if nothing is left
+   * to send, or if a send failed because the session has ended. Call `ChangeLog.seal()` first.
    */
   pump(): boolean {
     const { log } = this.#claims;
@@ -78,8 +77,8 @@ export class ClaimSender {
   }
 
   /**
-   * Asks the peer to confirm change `number`, unless that was done before. Call this only if `pump()` has just
-   * returned true.
+   * Asks the peer to reply once it has applied the changes up to `number`. Never asks twice for the same
+   * changes. Call this only if `pump()` has just returned true.
    */
   confirm(number: number): void {
     if (number <= this.#toConfirm) return;

@@ -1,8 +1,8 @@
 /**
  * A hybrid logical clock (Kulkarni, Demirbas et al., "Logical Physical Clocks", 2014). Its stamps follow the
  * wall clock and increase strictly on each node. A stamp is also later than every stamp that the node
- * observed before. So when a client reconnects to another node, the claim of that node is later, even if the
- * node's clock is behind.
+ * observed before. So when a client reconnects to another node, the new node's claim on the connection wins,
+ * even if that node's clock is behind.
  *
  * A stamp is one safe integer: (wall time in ms since 2024-01-01) * 4,096 + a counter. If more than 4,096
  * stamps are needed in one millisecond, the stamps run ahead of the wall clock.
@@ -16,7 +16,7 @@ const STAMPS_PER_MS = 4_096;
 /** The latest possible stamp, which is reached in the year 2093. `STAMP_MAX + 1` is still a safe integer. */
 export const STAMP_MAX: number = Number.MAX_SAFE_INTEGER - 1;
 
-/** Returns the first stamp of a wall time, which is given in ms since the Unix epoch. */
+/** Converts a time in ms since the Unix epoch to the lowest stamp of that millisecond. */
 export function stampOf(wallMs: number): number {
   return Math.max(0, Math.floor(wallMs) - ORIGIN_MS) * STAMPS_PER_MS;
 }
@@ -46,8 +46,8 @@ export class HybridClock {
   }
 
   /**
-   * Accepts a peer's stamp: all later stamps of this clock exceed it. Ignores a stamp that is more than
-   * `skewMaxMs` ahead of the wall clock, so that a peer with a wrong clock cannot advance this one.
+   * Advances this clock to a peer's stamp, so that `next()` returns higher stamps. Ignores a stamp that is
+   * more than `skewMaxMs` ahead of the wall clock, so that a peer with a wrong clock cannot advance this one.
    */
   observe(stamp: number): void {
     if (stamp <= this.#last) return;

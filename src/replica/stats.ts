@@ -1,10 +1,10 @@
-/** Counters of a replicated table since the start. */
+/** Cumulative counters for one replicated table. */
 export interface ReplicationStats {
   /** How many snapshots this node requested because its copy of a peer's claims was wrong. */
   repairs: number;
   snapshotsSent: number;
   snapshotsReceived: number;
-  /** How many frames with changes, snapshots or heartbeats were sent. */
+  /** How many frames with changes, snapshots, heartbeats or confirmation requests were sent. */
   framesSent: number;
 }
 

@@ -2,17 +2,17 @@
  * The claims of all nodes, by id. What a claim means depends on the table: "I have the connection `alice`", or
  * "I have subscribers of the channel `news`".
  *
- * Several owners may claim one id at once. All these claims stay in the table until their owners withdraw them.
- * The claim with the latest stamp wins, and with equal stamps the claim of the higher nodeId. So nodes that know
- * the same claims agree on the winner, in whatever order the claims arrived.
+ * Several owners may claim one id at once. All these claims stay in the table until their owners withdraw
+ * them. The claim with the latest stamp wins, and the higher nodeId breaks a tie. So nodes that know the same
+ * claims agree on the winner, in whatever order the claims arrived.
  *
  * The table is built for a million claims. An index leads from an id to the slot of the winner, and arrays
  * hold the claims by slot. Only ids with several claims need an entry in `#weaker`.
  *
- * Each claim belongs to a *generation* of its owner. A snapshot is received into a new generation. At its end
- * the old generation is dropped, and with it every claim that the snapshot did not repeat. Dropping a
- * generation takes constant time. Its claims are ignored from then on, and `sweep()` frees their memory
- * later.
+ * Each claim belongs to a *generation* of its owner. A snapshot is received into a new generation. When the
+ * snapshot is complete, the old generation is dropped, and with it every claim that the snapshot did not
+ * repeat. Dropping a generation takes constant time. Its claims are ignored from then on, and `sweep()` frees
+ * their memory later.
  */
 import { countClaim, emptyDigest, equalDigests } from "./digest.ts";
 import type { Digest } from "./digest.ts";
@@ -20,7 +20,7 @@ import type { Claim } from "./wire.ts";
 import { IdIndex, NONE } from "./id_index.ts";
 
 /**
- * Represents a node that makes claims: this node, or a peer during one session. Compare owners by identity,
+ * Represents a node that makes claims: this node, or a peer during one session. Compare owners with `===`,
  * not by nodeId.
  */
 export interface Owner {
@@ -50,8 +50,8 @@ interface Sweep {
 interface Recount {
   next: number;
   /**
-   * The new digests, by index of the generation. If a slot changes after it was counted, the new digests are
-   * updated too. So the result is exact.
+   * The recomputed digests, by generation index. Changes to slots that the pass has already visited are
+   * applied here too, so the table may change during the pass.
    */
   readonly digests: (Digest | undefined)[];
 }
@@ -79,7 +79,7 @@ export class ClaimTable {
   #handleLow = new Uint32Array(SLOTS_AT_FIRST);
   #handleHigh = new Uint16Array(SLOTS_AT_FIRST);
   #stamps = new Float64Array(SLOTS_AT_FIRST);
-  /** The values of the claims that have one. */
+  /** The claims' values. Sparse, because a value is optional. */
   readonly #values: string[] = [];
   #firstFree = NONE;
 
@@ -96,8 +96,8 @@ export class ClaimTable {
   }
 
   /**
-   * Starts a new generation. The next call of `settle(owner)` drops all claims that were not put again
-   * between the two calls.
+   * Starts a new generation. The next call of `settle(owner)` drops each of the owner's claims unless `put()`
+   * has stored it again in the meantime.
    */
   renew(owner: Owner): void {
     if (this.#freeGenerations.length === 0 && this.#generations.length >= GENERATIONS_MAX) {
@@ -110,7 +110,7 @@ export class ClaimTable {
     owner.generations.push(generation);
   }
 
-  /** Drops the old generations of `owner`. `keep` says how many of the newest ones stay. */
+  /** Drops all but the newest `keep` generations of `owner`. */
   settle(owner: Owner, keep = 1): void {
     for (const generation of owner.generations.splice(0, Math.max(0, owner.generations.length - keep))) {
       this.#generations[generation.index] = undefined;
@@ -252,8 +252,9 @@ export class ClaimTable {
   }
 
   /**
-   * Frees the claims of dropped generations in the next `slots` slots. Calls `gone` with each id whose winner
-   * has changed because a claim was dropped. Returns true when the memory of all dropped claims is free.
+   * Frees the claims of dropped generations incrementally. `slots` limits how many slots one call visits.
+   * Calls `gone` with each id whose winner has changed because a claim was dropped. Returns true when the
+   * memory of all dropped claims is free.
    */
   sweep(slots: number, gone?: (id: string) => void): boolean {
     if (this.#sweep === undefined) {
@@ -278,9 +279,9 @@ export class ClaimTable {
   }
 
   /**
-   * Counts the claims in the next `slots` slots again. The call that reaches the last slot corrects the
-   * stored counts and digests, and returns the owners for which they were wrong. All other calls return
-   * undefined.
+   * Recounts the claims incrementally. `slots` limits how many slots one call visits. The call that reaches
+   * the last slot corrects the stored counts and digests, and returns the owners for which they were wrong.
+   * All other calls return undefined.
    */
   recount(slots: number): Set<Owner> | undefined {
     const recount = this.#recount ??= { next: 0, digests: [] };
@@ -314,7 +315,7 @@ export class ClaimTable {
 
   /**
    * Rebuilds the chain of claims on `id`, strongest first. Adds the claim in slot `added` (unless NONE), and
-   * removes the claims of `removed` and of dropped generations.
+   * removes claims that belong to the owner `removed` or to a dropped generation.
    */
   #rebuild(id: string, head: number, removed: Owner | undefined, added: number): void {
     const claims = added === NONE ? [] : [added];

@@ -5,19 +5,19 @@
  *
  * | byte | frame | fields |
  * | --- | --- | --- |
- * | 1 | changes | number of the first change, then changes up to the end of the frame |
- * | 2 | snapshot-begin | number of the last change that the snapshot contains |
+ * | 1 | changes | sequence number of the first change, then changes up to the end of the frame |
+ * | 2 | snapshot-begin | sequence number of the last change that the snapshot contains |
  * | 3 | claims | claims up to the end of the frame |
  * | 4 | snapshot-end | state |
  * | 5 | heartbeat | state |
  * | 6 | snapshot-request | |
- * | 7 | confirm | number of a change |
- * | 8 | confirmed | number of a change |
+ * | 7 | confirm | sequence number of a change |
+ * | 8 | confirmed | sequence number of a change |
  *
  * `state` is an `OwnerState`. A change is either a removal (0, id) or a claim. A claim is either (1, id,
- * handle, stamp), where handle and stamp are the differences to the previous claim of the frame, or (2, id,
- * handle, stamp) with the plain numbers. In claims with a value, the first byte is 3 or 4 instead, and the
- * value comes last.
+ * handle, stamp), where handle and stamp are deltas from the previous claim of the frame, or (2, id, handle,
+ * stamp) with absolute values. In claims with a value, the first byte is 3 or 4 instead, and the value comes
+ * last.
  */
 import type { Bytes } from "../lib/bytes.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
@@ -44,7 +44,7 @@ export type Change =
   | { readonly kind: "put"; readonly claim: Claim }
   | { readonly kind: "remove"; readonly id: string };
 
-/** The count and digest of an owner's claims after the owner's change `number`. */
+/** The sequence number of a node's latest change, and the digest of its claims after that change. */
 export interface OwnerState {
   readonly number: number;
   readonly digest: Readonly<Digest>;
@@ -57,7 +57,7 @@ export type ReplicaFrame =
   | { readonly kind: "snapshot-end"; readonly state: OwnerState }
   | { readonly kind: "heartbeat"; readonly state: OwnerState }
   | { readonly kind: "snapshot-request" }
-  /** Asks the peer to answer `confirmed` when it has applied change `number`. */
+  /** Asks the peer to answer `confirmed` once it has applied the changes up to `number`. */
   | { readonly kind: "confirm"; readonly number: number }
   | { readonly kind: "confirmed"; readonly number: number };
 
@@ -73,10 +73,7 @@ const CONFIRMED = 8;
 const REMOVED = 0;
 const CLAIMED_AFTER = 1;
 const CLAIMED = 2;
-/**
- * The first byte of a claim is CLAIMED_AFTER or CLAIMED. If the claim has a value, this number is added to
- * that byte.
- */
+/** Added to a claim's first byte (CLAIMED_AFTER or CLAIMED) if the claim has a value. */
 const WITH_VALUE = 2;
 
 /** The highest handle, 2^47 - 1. The router's frames store a handle and a flag together in six bytes. */
@@ -133,7 +130,6 @@ export class EntriesWriter {
   }
 }
 
-/** Encodes a frame. */
 export function encodeFrame(frame: ReplicaFrame): Bytes {
   switch (frame.kind) {
     case "changes": {
@@ -250,14 +246,14 @@ function ownerState(reader: ByteReader): OwnerState {
   return { number, digest: { count, low: reader.uint32(), high: reader.uint32() } };
 }
 
-/** Reads a handle that was written as the difference to `base`. */
+/** Reads a handle that is encoded as a delta from `base`. */
 export function readHandle(reader: ByteReader, base = 0): number {
   const value = reader.varint() + base;
   if (value > HANDLE_MAX) throw reader.malformed(`has the handle ${value}, above 2^47`);
   return value;
 }
 
-/** Reads a stamp that was written as the difference to `base`. */
+/** Reads a stamp that is encoded as a delta from `base`. */
 export function readStamp(reader: ByteReader, base = 0): number {
   const value = reader.varint() + base;
   if (value > STAMP_MAX) throw reader.malformed(`has the stamp ${value}, above 2^53`);

@@ -8,8 +8,8 @@ import { encodeAnswers, encodeClientReply, type Run } from "./frames.ts";
 const RUNS_MAX = 4_096;
 
 /**
- * Answers the messages that one peer has sent to this node. The answers of one turn of the event loop are
- * sent in one frame. In this frame, equal answers to consecutive numbers form one run.
+ * Reports the outcomes of a peer's messages back to that peer. Answers are batched and sent in a microtask.
+ * Equal answers with consecutive sequence numbers are encoded as one run.
  */
 export class Answers {
   readonly #session: Session;
@@ -35,8 +35,8 @@ export class Answers {
   }
 
   /**
-   * Forwards a client's reply to call `number` to the calling node. Returns undefined on success, or the
-   * call's outcome if the reply cannot be sent.
+   * Forwards a client's reply to the node that sent the request. `number` identifies that node's call.
+   * Returns undefined on success, or the call's outcome if the reply cannot be sent.
    */
   reply(number: number, data: ReplyData): Outcome | undefined {
     const frame = encodeClientReply(number, data);

@@ -1,4 +1,6 @@
-/** Checks the arguments of calls. Each check throws `invalid-option` if a value is invalid. */
+/**
+ * Validates the arguments of the router's methods. Each check throws `invalid-option` if a value is invalid.
+ */
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
@@ -47,7 +49,7 @@ function checkMessageType(messageType: unknown): void {
   throw invalid("send a message", `messageType must be "text" or "binary", not ${shown(messageType)}`);
 }
 
-/** Accepts every string. A string that is not a valid connectionId gets the outcome `not-found` later. */
+/** Checks only that the id is a string. A message to a malformed id later gets the outcome `not-found`. */
 export function checkId(action: string, connectionId: unknown): void {
   if (typeof connectionId === "string") return;
   throw invalid(action, `a connectionId must be a string, not ${shown(connectionId)}`);

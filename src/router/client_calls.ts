@@ -40,8 +40,8 @@ export class ClientCalls {
     const call = { outbox, end };
     this.#calls.set(number, call);
     outbox.openRequests++;
-    // If the message has an id, waits for the client's answer even after the deadline. The caller may send
-    // the message again with the same id. An answer to the first attempt then also counts for the second one.
+    // If the message has a `messageId`, keeps waiting for the client past the deadline. The sender may retry
+    // with the same id, and a late acknowledgement then settles the retry.
     const waitMs = messageId === undefined ? remainingMs : Math.max(remainingMs, this.#rememberMs);
     const deadline = this.#deadlines.add(call, this.#clock.now() + waitMs);
     const unsubscribe = outbox.whenClosed(() => end("closed"));

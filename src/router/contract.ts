@@ -2,8 +2,9 @@
  * The router delivers messages to connections on any node and reports the outcome of each delivery.
  *
  * Names: the caller is the node that sends a message, the owner is the node that has the connection. A
- * `Delivery` is one call of the router's API. It has one `Call` for each connection. A `Flow` keeps the order
- * of the calls to one connection while any of them is waiting or in flight.
+ * `Delivery` is one message with all its target connections. A `Call` tracks that message for one of these
+ * connections. A `Flow` keeps the order of the calls to one connection while any of them is waiting or in
+ * flight.
  *
  * This folder may import lib, link, directory, connection and client_protocol.
  */
@@ -27,10 +28,7 @@ export interface DeliverOptions {
   readonly messageType?: "text" | "binary";
   /** The deadline, in milliseconds after the call. Default: the option `deliveryTimeoutMs`. */
   readonly timeoutMs?: number;
-  /**
-   * When this signal fires, the call ends before its deadline. Connections that have no outcome yet get
-   * `timeout`.
-   */
+  /** Aborting this signal stops the wait for outcomes. Connections that have no outcome yet get `timeout`. */
   readonly signal?: AbortSignal;
   /**
    * Whether to wait until the client's SDK has received the message. The outcome is then `acknowledged`. Clients
@@ -38,9 +36,9 @@ export interface DeliverOptions {
    */
   readonly acknowledge?: boolean;
   /**
-   * An id for this message, of 1 to 64 bytes. If you send a message again with the same id, the owner does
-   * not deliver it twice to the same socket. The owner remembers for a minute which messages have arrived.
-   * After a client has reconnected, it may get the message again.
+   * An id for this message, of 1 to 64 bytes. If you send a message again with the same id, the client's node
+   * does not deliver it twice to the same socket. That node remembers for a minute which messages have
+   * arrived. After a client has reconnected, it may get the message again.
    */
   readonly messageId?: string;
 }
@@ -52,8 +50,8 @@ export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
  * Waits until this node has discovered its peers. Calls resolve in order, each with the remainder of its
  * `timeoutMs`, or with undefined if none was given. Rejects with `timeout`, `aborted` or `not-running`.
  *
- * Pass `timeoutMs` only if the application has set it: waiting for one unresponsive node would use up the
- * default timeout, and no node would get the message.
+ * Pass `timeoutMs` only if the application has set it. If the default timeout applied here, one unresponsive
+ * node could use all of it up, and no node would get the message.
  */
 export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
 

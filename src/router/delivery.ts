@@ -33,28 +33,28 @@ export type Done = (answer: Answer, reply?: ReplyData) => void;
  * peer, and `LocalDelivery` for this node's own connections.
  */
 export interface Carrier {
-  /** The nodeId of the owner. */
+  /** The node that owns the target connections. */
   readonly nodeId: string;
-  /** Limits the bytes that this node queues for the owner. */
+  /** Limits the bytes that this node queues for the connections of node `nodeId`. */
   readonly budget: ByteBudget;
   /** Must be called when a call ends before its answer arrives. A late answer is then ignored. */
   forget(call: Call): void;
   /**
-   * Calls `listener` once, when the owner accepts messages for the slow connection `handle` again, or when
-   * the connection or the session with its owner has ended.
+   * Calls `listener` once, when the slow connection with this handle accepts messages again or closes, or
+   * when the session with its owner ends. Replaces any earlier listener for the handle.
    */
   whenWritable(handle: number, listener: () => void): void;
 }
 
-/** One call of the router's API: one message to one or more connections, with one deadline. */
+/** One message that the application sends to one or more connections, with one deadline for all of them. */
 export class Delivery implements Message {
   readonly messageId: string | undefined;
   readonly wants: Wants;
-  /** The client's reply, if the delivery wants one and has got it. */
+  /** The client's reply, once it has arrived. Only used if `wants` is `reply`. */
   reply: ReplyData | undefined = undefined;
   /** The deadline, in `Clock.now()` milliseconds. */
   readonly expiresAt: number;
-  /** Milliseconds until the deadline. Updated whenever a call is sent. */
+  /** Milliseconds until the deadline. Recomputed before a queued call is sent. */
   remainingMs: number;
   readonly calls: Call[] = [];
   /** How many calls have no outcome yet. */
@@ -129,7 +129,7 @@ export class Delivery implements Message {
   }
 }
 
-/** The part of a delivery that concerns one connection. */
+/** Tracks a message on its way to one connection. A message to ten connections has ten `Call` objects. */
 export class Call {
   readonly delivery: Delivery;
   readonly connectionId: string;
@@ -141,14 +141,14 @@ export class Call {
   state: "new" | "waiting" | "carried" = "new";
   /** The call's node-wide sequence number. A connection gets its messages in this order. */
   order = 0;
-  /** The outcome if the deadline passes while the call waits. It says why the call was not sent. */
+  /** The outcome (such as `backpressure`) to report if the call is still queued at its deadline. */
   unsent: Outcome = "timeout";
   carrier: Carrier | undefined = undefined;
   /** The owner's handle for the connection. Set when the call is passed to `carrier`. */
   handle = 0;
   /** True if no other call to this connection was in flight when this one was sent. */
   starts = false;
-  /** The number that identifies the call in the peer's answer. -1 if the call was not sent. */
+  /** The number that identifies the call in the peer's answer. -1 unless the call was sent to a peer. */
   number = -1;
   /** The bytes charged to `budget` while the call is queued. */
   charged = 0;
@@ -160,7 +160,7 @@ export class Call {
   }
 
   /**
-   * Takes `bytes` from `budget` until `discharge()` is called. Returns false if that would exceed the
+   * Reserves `bytes` of `budget` until `discharge()` is called. Returns false if that would exceed the
    * budget's limit.
    */
   charge(budget: ByteBudget, bytes: number): boolean {

@@ -21,8 +21,7 @@ type Blocked =
 /**
  * This node's pending calls to one connection. A flow keeps them in order:
  * - All calls in flight were sent to the same owner with the same handle, and the lane keeps their order.
- * - Some calls were not delivered and must be sent again. They wait until no call is in flight, and are then
- *   sent before all later ones.
+ * - Calls that need a retry wait until no call is in flight. They are then sent before all later calls.
  * - New calls wait behind the calls that already wait.
  */
 class Flow {
@@ -37,14 +36,15 @@ class Flow {
   blocked: Blocked | undefined = undefined;
   /**
    * True if further `held` answers must not block the flow. If a client is slow, its owner answers `held` to
-   * every call in flight, but later sends only one `writable`. So only the first `held` blocks the flow, and
-   * it sets this field. Giving up a call in flight sets it too, because the first `held` may have been the
-   * answer to that call, and `writable` may already have been sent. `restart()` clears the field.
+   * every call in flight, but later sends only one `writable`. So only the first `held` blocks the flow and
+   * sets this field. The field is also set when a call in flight times out or is aborted. That call's answer
+   * is ignored and may be the first `held`, so the flow could otherwise wait for a `writable` that it has
+   * already missed. `restart()` clears the field.
    */
   held = false;
   /**
-   * The last route that failed, because the owner did not have the connection or could not be reached. Calls
-   * are not sent there again.
+   * With `refusedHandle`: the most recent route whose node was unreachable or did not have the connection.
+   * The flow does not retry this route.
    */
   refusedBy: Carrier | undefined = undefined;
   refusedHandle = 0;
@@ -161,7 +161,7 @@ export class Flows {
     return this.#local.budget.used + this.#unplaced.used;
   }
 
-  /** Sends the calls of a delivery. All calls to the same owner share a frame. */
+  /** Sends the calls of a delivery. Calls to the same peer share a frame, unless they wait in a flow. */
   send(delivery: Delivery): void {
     const only = delivery.calls.length === 1 ? delivery.calls[0] : undefined;
     if (only !== undefined) this.#place(only)?.hand(delivery.calls);
@@ -199,9 +199,9 @@ export class Flows {
   }
 
   /**
-   * Decides where to send a new call. If a peer owns the connection, returns the `PeerCalls` to which the
-   * caller must pass the call. Returns undefined if the call was sent to a local connection, was queued or
-   * has ended.
+   * Decides where to send a new call. If the call can go to a peer now, returns that peer's `PeerCalls`,
+   * whose `hand()` must be called next. Returns undefined if the call was sent to a local connection, was
+   * queued or has ended.
    */
   #place(call: Call): PeerCalls | undefined {
     call.order = this.#order++;
@@ -254,8 +254,8 @@ export class Flows {
   }
 
   /**
-   * Marks a call as in flight. Sends it to a local connection, or returns the `PeerCalls` to which the caller
-   * must pass it.
+   * Marks a call as in flight. If the connection is local, sends the call. Otherwise returns the owner's
+   * `PeerCalls`, whose `hand()` must be called next.
    */
   #carry(call: Call, flow: Flow, route: Route): PeerCalls | undefined {
     call.state = "carried";
@@ -273,8 +273,8 @@ export class Flows {
   }
 
   /**
-   * Sends a call to a local connection that has no flow. Opens a flow only if the call does not settle
-   * synchronously.
+   * The fast path for a local connection with no pending calls. Creates a `Flow` only if the call does not
+   * settle synchronously.
    */
   #sendLocally(call: Call, route: Route): undefined {
     call.carrier = this.#local;
@@ -333,7 +333,10 @@ export class Flows {
     else this.#settle(call, answer);
   }
 
-  /** Ends a call whose deadline has passed. If the call was still waiting, its outcome says why. */
+  /**
+   * Ends a call whose deadline has passed. The outcome is `timeout` if the call is in flight, and
+   * `call.unsent` if it is queued.
+   */
   #expire(call: Call): void {
     const sent = call.state === "carried" && (call.number >= 0 || call.carrier === this.#local);
     this.#giveUp(call, sent ? "timeout" : call.unsent);
@@ -350,7 +353,7 @@ export class Flows {
     this.#settle(call, outcome);
   }
 
-  /** Gives a call its outcome. The carrier must already have answered or forgotten the call. */
+  /** Gives a call its outcome. If the call's carrier has not answered yet, call `Carrier.forget()` first. */
   #settle(call: Call, outcome: Outcome): void {
     const { delivery } = call;
     call.outcome = outcome;

@@ -12,9 +12,10 @@
  * The lowest bit of `flags` is 1 for a text message. The other bits say what the client has to do with the
  * message, as an index of WANTS.
  *
- * A target is one connection to which a message is sent. The caller numbers all targets of a session
- * consecutively, and `first` is the number of a frame's first target. Equal answers to consecutive targets
- * form one run, even if the targets belong to different frames. A frame has one payload for all its targets.
+ * A target is one connection to which a message is sent. The sending node gives each target the session's
+ * next sequence number, and `first` is the sequence number of a frame's first target. Equal answers to
+ * consecutive targets form one run, even if the targets belong to different frames. A frame has one payload
+ * for all its targets.
  */
 import { decodeFromClient, encodeReply, type ReplyData } from "../client_protocol.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
@@ -143,7 +144,7 @@ export function decodeMessage(frame: Bytes): MessageFrame {
   };
 }
 
-/** Encodes a client's reply to call `number`. */
+/** Encodes a client's reply. `number` identifies the call that carried the request. */
 export function encodeClientReply(number: number, data: ReplyData): Bytes {
   const reply = encodeReply(0, data);
   const frame = allocate(REPLY_BYTES + reply.byteLength);

@@ -13,13 +13,13 @@ import { RememberedMessages } from "./remembered_messages.ts";
 /** `#holds` is swept for stale entries only once it reaches this size. */
 const SWEEP_SIZE_MIN = 1_024;
 
-/** The peers whose messages to one slow connection were not accepted. Only used with the policy `wait`. */
+/** Tracks the peers whose messages a slow connection has refused. Only used with `slowConsumer: "wait"`. */
 interface Hold {
   /**
    * Peers to which this node has answered `held`. Messages that such a peer already had in flight get `held`
-   * too, so that they do not overtake the refused one. A peer leaves this set when it sends a message with
-   * the `starts` flag, which shows that it has received all these answers, or when the connection or the
-   * session ends.
+   * too, so that they do not overtake the refused one. A message with the `starts` flag shows that the peer
+   * has received all these answers, and removes the peer from this set. The peer is also removed when the
+   * connection or the session ends.
    */
   readonly marked: Set<Answers>;
   /** Peers that must be told when the connection accepts messages again. */

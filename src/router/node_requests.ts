@@ -1,7 +1,6 @@
 /**
  * Requests from node to node. They travel on the MESSAGES lane, and so do the replies, because both can be
- * long. An error that says why there is no reply is short and travels on the CONTROL lane, which is never
- * full. Numbers are varints.
+ * long. Errors are short and travel on the CONTROL lane, which is never full. Numbers are varints.
  *
  *   request   0 for bytes, 1 for text | number | topic | payload
  *   reply     2 for bytes, 3 for text | number | payload
@@ -98,7 +97,10 @@ export class NodeRequests implements LinkService {
     context.links.register(context.port, this);
   }
 
-  /** Answers all requests with this topic. Throws `invalid-option` if the topic already has a handler. */
+  /**
+   * Registers the handler for requests with this topic. Throws `invalid-option` if the topic already has a
+   * handler.
+   */
   handle(topic: string, handler: NodeRequestHandler): Unsubscribe {
     checkTopic(topic);
     const problem = typeof handler !== "function"
@@ -121,9 +123,9 @@ export class NodeRequests implements LinkService {
 
   /**
    * Resolves with the reply of a node, which may be this one. Requests of this node to one other node arrive
-   * in the order of the calls. Rejects with `node-lost` if the node is not connected or fails, `timeout`,
-   * `aborted`, `backpressure`, `too-large`, `invalid-option`, `unsupported` if the node has no handler for the
-   * topic, and `handler-failed` if its handler failed.
+   * in the order of the calls. Rejects with `node-lost` if the node is not connected or fails, with
+   * `unsupported` if it has no handler for the topic, and with `handler-failed` if its handler failed. May
+   * also reject with `timeout`, `aborted`, `backpressure`, `too-large`, `invalid-option` or `not-running`.
    */
   async request(
     nodeId: string,
@@ -272,7 +274,8 @@ export class NodeRequests implements LinkService {
   #askSelf({ topic, data, timeoutMs, signal }: Question): Promise<string | Bytes | FlotillaError> {
     // A dummy session. Each request gets a new one, so the limit of requests per session does not apply.
     const self = { live: true };
-    // The handler gets a copy, because it may modify the bytes before they are sent to the other nodes.
+    // The local handler gets a copy. Otherwise it could modify bytes that `requestAll()` has yet to send to
+    // other nodes.
     const copy = typeof data === "string" ? data : new Uint8Array(data);
     const send = (number: number): void => {
       void this.#answer(topic, copy, this.#context.links.nodeId).then((reply) =>

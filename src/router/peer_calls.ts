@@ -10,7 +10,7 @@ import { ROUTER_PORT } from "./contract.ts";
 import { type Answer, type Call, CALL_OVERHEAD_BYTES, type Carrier } from "./delivery.ts";
 import { encodeMessage, messageOverheadBytes, RUN, type Run } from "./frames.ts";
 
-/** Calls that belong to one delivery and wait together until the lane accepts them. */
+/** Calls that carry the same message and are queued because the lane is full. They will share one frame. */
 interface Group {
   readonly calls: readonly Call[];
   /** The number of calls in this group that are still queued. */
@@ -18,8 +18,9 @@ interface Group {
 }
 
 /**
- * Sends this node's calls to one peer, during one session. Numbers the calls, so that the peer can answer
- * them, and queues them in order while the lane is full.
+ * Forwards messages to the peer that owns their target connections, during one session. Each `Call` (one
+ * message to one connection) gets a sequence number, which the peer's answer refers to. Calls are queued in
+ * order while the lane is full.
  */
 export class PeerCalls implements Carrier {
   readonly session: Session;
@@ -31,10 +32,7 @@ export class PeerCalls implements Carrier {
   /** Calls that were sent and are not answered, by number. */
   readonly #sent = new Map<number, Call>();
   #next = 0;
-  /**
-   * Maps a slow connection's handle to the callback that resumes its flow once the peer accepts messages for
-   * the connection again.
-   */
+  /** The `whenWritable()` listener of each slow connection, by handle. */
   readonly #holds = new Map<number, () => void>();
   readonly #queue = new Set<Group>();
   /** The group of each call in `#queue`. */
@@ -97,7 +95,7 @@ export class PeerCalls implements Carrier {
     throw new FlotillaError("malformed", `cannot read answers from node ${this.session.nodeId}: ${range}`);
   }
 
-  /** Handles a run of the peer's answers. */
+  /** Applies one answer from the peer to each call or connection that `run` covers. */
   receive(run: Run): void {
     if (run.code === RUN.writable) return this.#endHolds(run.first, run.count);
     const answer = run.code === RUN.held ? "held" : OUTCOMES[run.code];
@@ -163,7 +161,7 @@ export class PeerCalls implements Carrier {
         this.#answered(call, "backpressure");
         continue;
       }
-      // The calls share one payload, so only the first one takes the bytes of the payload from the budget.
+      // The calls share one payload, so only the first call is charged for it.
       bytes = 0;
       call.number = -1;
       call.unsent = "backpressure";

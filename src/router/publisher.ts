@@ -51,7 +51,7 @@ const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
 /** The maximum number of unanswered publications per node. Further ones are not sent to that node. */
 const UNANSWERED_MAX = 10_000;
-/** How many milliseconds a publication waits before it checks again whether there is memory for it. */
+/** The polling interval while a publication waits for free client memory, in ms. */
 const PAUSE_MS = 1;
 
 /** The result for a node that has dropped a publication for all its connections, or has not answered. */
@@ -101,7 +101,10 @@ export class Publisher implements LinkService {
   /** Sessions whose peers have been silent for some time. Publications do not wait for their answers. */
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
-  /** The latest publication that this node is still passing on to its own connections. */
+  /**
+   * Resolves when the last waiting publication has been queued for the local clients. Undefined if no
+   * publication is waiting.
+   */
   #passing: Promise<Published> | undefined;
   /** Limits the bytes of the publications that are queued behind `#passing`. */
   readonly #waiting: ByteBudget;
@@ -329,7 +332,8 @@ export class Publisher implements LinkService {
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
           accepted++;
           const copy = copies.for(outbox.sink);
-          // Sent without a deadline, because the result already counts this connection as a receiver.
+          // No deadline: the result counts this connection as a receiver, so the message must not expire in
+          // the outbox.
           outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, done);
         } else (waiting ??= []).push(connection);
       }

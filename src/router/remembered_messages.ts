@@ -6,21 +6,21 @@ import type { Answer } from "./delivery.ts";
 /** The maximum number of retries per message that can wait for the result of the first attempt. */
 const RETRIES_MAX = 64;
 
-/** One call that sends a message with a `messageId`. */
+/** One attempt to send a message that has a `messageId`: the first attempt or a retry. */
 export interface Attempt {
   /** Called with the answer to the call. */
   readonly done: (answer: Answer) => void;
   /**
-   * Called instead of `done` if an earlier attempt has reached its deadline before it could send the message.
-   * This attempt must then send the message.
+   * Called instead of `done` if this attempt was waiting for an earlier one that has timed out. This attempt
+   * must then try to send the message itself.
    */
   readonly sendAgain: () => void;
 }
 
 /**
- * Remembers which messages with a `messageId` have arrived. If such a message is sent again, the call is
- * answered, but the message is not delivered again. This applies to one socket: after a client has
- * reconnected, it can get the message again, since the former socket may have lost it.
+ * Remembers which messages with a `messageId` have arrived. A duplicate gets the outcome of the original and
+ * is not delivered. Deduplication is per socket: after a client has reconnected, it can get the message
+ * again, since the former socket may have lost it.
  */
 export class RememberedMessages {
   /** For each message that is being sent, the retries that wait for the result. */

@@ -62,9 +62,7 @@ export class ClusterRouter implements LinkService {
   /** By nodeId. */
   readonly #peers = new Map<string, PeerCalls>();
   readonly #flows: Flows;
-  /**
-   * The requests to close connections that are in flight. The answer is true if the owner had the connection.
-   */
+  /** The close requests that await a peer's answer. The answer is true if the peer had the connection. */
   readonly #closes: Requests<boolean>;
   #stopped = false;
 
@@ -127,8 +125,8 @@ export class ClusterRouter implements LinkService {
    * connection arrive in the order of the calls.
    *
    * If there is no reply, rejects with an error whose code is the outcome of the request, for example
-   * `timeout`. Rejects with `unsupported` if the client answers no requests, and with `handler-failed` if its
-   * handler failed.
+   * `timeout`. Rejects with `unsupported` if the client has no request handler, and with `handler-failed` if
+   * its handler failed.
    */
   async request(
     connectionId: string,
@@ -210,8 +208,8 @@ export class ClusterRouter implements LinkService {
     let denied: number | undefined;
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
-      // Gives up if the directory still returns the route whose owner has just answered that the connection
-      // is gone. Asking that owner again could loop forever.
+      // `denied` marks a stale route: its node has just answered that the connection is gone. Retrying that
+      // route could loop forever.
       if (route === undefined || route.stamp === denied) return false;
       const { nodeId, handle } = route;
       if (route.local) return this.#local.close(handle, code, reason);
@@ -230,15 +228,15 @@ export class ClusterRouter implements LinkService {
   }
 
   /**
-   * Called when a message that this node has sent did not arrive at a connection, or may not have arrived. A
-   * message to ten connections can cause ten calls. `nodeId` is the node that owns, or last owned, the
+   * Called when a message that this node has sent did not arrive at a connection, or may not have arrived.
+   * The listener runs once for each such connection. `nodeId` is the node that owns, or last owned, the
    * connection, or null if that node is unknown.
    */
   set onUndelivered(listener: UndeliveredListener) {
     this.#flows.onUndelivered = listener;
   }
 
-  /** How many calls of this node have ended with each outcome. */
+  /** How many of this node's messages have ended with each outcome, counted once per target connection. */
   get routed(): Readonly<Record<Outcome, number>> {
     return this.#flows.routed;
   }

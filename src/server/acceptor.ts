@@ -30,10 +30,10 @@ export interface Handshake {
 }
 
 /**
- * Returns a function that gives the cluster a WebSocket which the application has accepted itself. From then
- * on, the client of this WebSocket is like all others: it gets messages and streams, and its messages go to
- * `onMessage`. Call the function as soon as the WebSocket exists, before a message arrives. The function closes
- * the WebSocket with 4001 if the identity is null.
+ * For applications that accept WebSockets themselves: returns a function that hands such a socket over to the
+ * cluster. From then on, the client of this WebSocket is like all others: it gets messages and streams, and
+ * its messages go to `onMessage`. Call the function as soon as the WebSocket exists, before a message
+ * arrives. The function closes the WebSocket with 4001 if the identity is null.
  *
  * The socket may be a standard WebSocket, one of the `ws` package, or one of `Bun.serve` if the server uses
  * `bunSockets()`. SDK clients offer the subprotocol `flotilla.v1`, and the application must accept it. After
@@ -85,7 +85,7 @@ export function acceptor(
       throw new FlotillaError("invalid-option", `cannot accept ${shown(webSocket)}: it is not a WebSocket`);
     }
     const read = readHandshake(handshake);
-    // On Deno, a socket opens when the response has been sent.
+    // On Deno, the socket stays CONNECTING until the upgrade response has been sent.
     if (!("addEventListener" in webSocket) || webSocket.readyState !== CONNECTING) {
       return take(webSocket, read, identity);
     }

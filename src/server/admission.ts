@@ -26,8 +26,8 @@ export interface OwnPages {
   /** Whether pages served from loopback hosts such as `localhost` may connect. */
   readonly loopbackAllowed: boolean;
   /**
-   * Whether the `Host` header may have any name. Otherwise it must be a loopback name, because an attacker can
-   * make another name resolve to 127.0.0.1 (DNS rebinding).
+   * Whether the `Host` header may have any name. If false, only loopback names count, because attackers can
+   * make their own domain resolve to 127.0.0.1 (DNS rebinding).
    */
   readonly anyHostAllowed: boolean;
 }
@@ -57,15 +57,15 @@ export function isOrigin(text: string): boolean {
   return (URL.parse(text)?.host ?? "") !== "";
 }
 
-/** Whether a `Host` header names this machine. */
+/** Whether a `Host` header contains a loopback name or address. */
 export function isLoopbackHost(host: string | null): boolean {
   const url = host === null ? null : URL.parse(`http://${host}`);
   return url !== null && url.pathname === "/" && url.username === "" && isLoopback(url.hostname);
 }
 
 /**
- * Compares scheme and host, not `URL.origin`: that is "null" for every app with a scheme of its own, such as
- * `capacitor:`, and so cannot tell these apps apart.
+ * Compares scheme and host. `URL.origin` would not work, because it is "null" for all URLs with a custom
+ * scheme such as `capacitor:`.
  */
 function isSameOrigin(allowed: URL | null, page: URL): boolean {
   return allowed?.protocol === page.protocol && allowed.host === page.host && page.host !== "";
@@ -135,8 +135,8 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   const names = Object.keys(identity);
-  // An identity is `{}` or has a property of `Identity`, which may be a getter of its class. This excludes `[]`
-  // and a `Response`.
+  // Rejects objects that were returned by mistake, such as `[]` or a `Response`. A valid identity is `{}` or
+  // has at least one property of `Identity`. The `in` operator also finds inherited getters.
   const isIdentity = IDENTITY_NAMES.some((name) => name in identity) ||
     (names.length === 0 && isPlainObject(identity));
   if (!isIdentity) {
@@ -199,7 +199,9 @@ function problemOf({ userId, channels = {} }: Identity): string | undefined {
   return undefined;
 }
 
-/** Returns 128 random bits in base64url. Nobody can guess such an id to take over the connection. */
+/**
+ * Returns 128 random bits in base64url. The id must be unguessable, so that nobody can hijack the connection.
+ */
 function randomId(random: Random): string {
   const text = toBase64(random.bytes(RANDOM_ID_BYTES));
   return text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");

@@ -164,7 +164,8 @@ const interceptors = new WeakMap<HttpServer, Interceptor[]>();
 
 /**
  * Passes the server's events to `interceptor` before the application's listeners see them. An ordinary
- * listener would not be enough: other WebSocket servers refuse every upgrade whose path they do not know.
+ * listener would not be enough: other WebSocket libraries on the same server refuse every upgrade whose path
+ * they do not know.
  */
 function intercept(server: HttpServer, interceptor: Interceptor): void {
   const known = interceptors.get(server);
@@ -191,9 +192,10 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
 }
 
 /**
- * Node answers a request for an upgrade as an ordinary request if the server has no listener for upgrades.
- * This function does the same while the application has no such listener: the server reads the request again,
- * without the header that asks for the upgrade. Only needed where the server has no `shouldUpgradeCallback`.
+ * A server without an `upgrade` listener treats upgrade requests as ordinary requests. `attach()` has to add
+ * a listener, so this function restores that behaviour unless the application has a listener of its own. It
+ * feeds the request back to the server without the `Upgrade` header. Only needed where the server has no
+ * `shouldUpgradeCallback`.
  */
 function answerWithoutUpgrade(this: HttpServer, ...args: unknown[]): void {
   const [{ method, url, httpVersion, rawHeaders }, stream, head] = args as [

@@ -64,10 +64,7 @@ function isIn(ranges: readonly IpRange[], address: string): boolean {
   return ranges.some((range) => range(address));
 }
 
-/**
- * Returns the senders in the header `X-Forwarded-For`. If it is missing, returns those in `Forwarded` (RFC
- * 7239).
- */
+/** Returns the addresses in the header `X-Forwarded-For`, or else those in `Forwarded` (RFC 7239). */
 function forwardedFor(headers: Headers): string[] {
   const list = headers.get("x-forwarded-for");
   if (list !== null) return list.split(",");

@@ -119,16 +119,16 @@ export class ClientChannels {
   }
 
   /**
-   * Subscribes the client if it is authorized. If the latest call for a channel fails, the client is not
-   * subscribed, even if it was before.
+   * Subscribes the client if it is authorized. A failure also ends an existing subscription to the channel,
+   * unless a newer call for that channel has started.
    */
   async subscribe(channel: string, presence = false): Promise<void> {
     // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
     const request = ++wish.requests;
-    // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel. So
-    // it still needs the presence right after a later request without presence.
+    // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel.
+    // The `presence` permission is therefore checked even if a later request does not ask for presence.
     wish.presence ||= presence;
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
@@ -168,8 +168,8 @@ export class ClientChannels {
   }
 
   /**
-   * Must be called when the client has new credentials. Subscribes the client to the channels that only the new
-   * identity lists, and ends subscriptions that are no longer allowed. If `authorize` throws or times out,
+   * Must be called when the client has new credentials. Subscribes the client to the channels that the new
+   * identity adds, and ends subscriptions that are no longer allowed. If `authorize` throws or times out,
    * closes the connection, so that the SDK reconnects and subscribes again. The SDK would not retry if the
    * client were only removed from the channel.
    */
@@ -177,8 +177,8 @@ export class ClientChannels {
     const earlier = [...this.#subscribed];
     const added = this.#rights.renew(identity).filter((channel) => !this.#subscribed.has(channel))
       .map((channel) => [channel, this.#wishFor(channel)] as const);
-    // Subscribes to the added channels last: they may fit within the subscription limit only after revoked
-    // subscriptions have ended.
+    // Rechecks existing subscriptions first. Revoking some of them may free room for the added channels under
+    // the subscription limit.
     for (const wishes of [earlier, added]) {
       await Promise.all(wishes.map(([channel, wish]) => this.#enterOrRevoke(channel, wish)));
     }

@@ -50,7 +50,7 @@ export class ClientRights {
     }
   }
 
-  /** Revokes the rights of the old identity. Returns the channels that only the new identity lists. */
+  /** Revokes the rights of the old identity. Returns the channels that the new identity adds. */
   renew(identity: Identity): string[] {
     const earlier = givenBy(this.#identity);
     this.#identity = identity;
@@ -83,9 +83,9 @@ export class ClientRights {
         if (this.#revocations === revocations) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
-        // If `authorize` refused credentials that have since been renewed, the loop asks again. An error or
-        // timeout of `authorize` is never retried: with retries, a client that renews often would stay
-        // subscribed for as long as `authorize` hangs.
+        // If `authorize` refused credentials that have since been renewed, the loop asks again. If
+        // `authorize` threw or timed out, the loop ends. Retrying then would let a client stay subscribed
+        // while `authorize` hangs, just by renewing its credentials repeatedly.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
     }

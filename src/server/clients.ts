@@ -37,7 +37,7 @@ import {
   wantsWebSocket,
 } from "./upgrade.ts";
 
-/** The tags of clients without tags. They share this object to save memory. */
+/** All clients without tags share this empty object, to save memory. */
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 /** The frame that shows an SDK client that this node is alive. */
 const HEARTBEAT = encodePong();
@@ -71,8 +71,8 @@ export function clientRoute(
       cluster.serving.countRejection("origin");
       return errorResponse(403, "unauthorized", "pages of this origin may not connect");
     }
-    // If the request is not a handshake, or the app is not served by `listen()`, `upgrade()` reports the error,
-    // and `authenticate` is not called.
+    // Skips `authenticate` if the request is not a handshake or this server cannot accept WebSockets.
+    // `upgrade()` reports the error.
     if (context === undefined || !wantsWebSocket(c)) {
       return upgrade(c, () => NO_EVENTS, { messageBytesMax: 0 });
     }
@@ -96,8 +96,8 @@ export function clientRoute(
 }
 
 /**
- * Returns the options for the socket of a client. An SDK client gets a higher message limit, because its
- * frames are longer than its messages.
+ * Returns the options for the socket of a client. An SDK client gets a higher message limit, to allow for the
+ * SDK's framing overhead.
  */
 export function socketOptions({ isSdk, messageBytesMax }: Arrival): UpgradeOptions {
   if (!isSdk) return { messageBytesMax };
@@ -191,7 +191,7 @@ function admit(
     socket.close(CLOSE.leaving, goodbye);
     return NO_EVENTS;
   }
-  // The hello must be the first message. As soon as the client is registered, it may get other messages.
+  // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
   const client = new Client(cluster, options, replies, connectionId, socket, identity, {
     ...arrival,
@@ -239,7 +239,7 @@ class ClientEvents implements SocketEvents {
   }
 }
 
-/** A registered client: passes its messages to `onMessage`, and the messages of the cluster to its socket. */
+/** A registered client. Passes incoming messages to `onMessage`, and outgoing messages to the socket. */
 class Client implements ConnectionSink {
   onDrain: (() => void) | undefined = undefined;
   messagesIn = 0;
@@ -298,7 +298,7 @@ class Client implements ConnectionSink {
     this.#socket.terminate();
   }
 
-  /** Handles one WebSocket message: an application message, or a stream frame from an SDK client. */
+  /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
   received(data: string | Bytes): unknown {
     if (this.envelope === undefined) return this.#message(data);
     if (typeof data === "string" || data[0] === KIND.message) {
@@ -359,8 +359,8 @@ class Client implements ConnectionSink {
   }
 
   /**
-   * Counts a message from an SDK client, and closes the socket if the message is too long. The socket's own
-   * limit is higher, to allow for framing overhead.
+   * Counts a message from an SDK client. If the message is too long, closes the socket and returns false. The
+   * socket's own limit is higher, to allow for framing overhead.
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
@@ -455,7 +455,7 @@ class Client implements ConnectionSink {
   }
 }
 
-/** Returns the error that a client gets. Errors that are not meant for clients get the code `malformed`. */
+/** Returns a FlotillaError unchanged, and converts any other error to one with the code `malformed`. */
 function asError(thrown: unknown): FlotillaError {
   if (thrown instanceof FlotillaError) return thrown;
   return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);

@@ -1,16 +1,16 @@
 /**
  * The server: HTTP and WebSocket on one port, on every runtime.
  *
- * The path of a request: `listen()` → the adapter of the runtime (`sockets/bun.ts`, `sockets/node.ts`) →
+ * The flow of a request: `listen()` → the adapter of the runtime (`sockets/bun.ts`, `sockets/node.ts`) →
  * `exchange()` → the request handler. The request handler of a node is `flotillaRoutes()` (`routes.ts`),
  * which has the routes of clients (`clients.ts`), of other nodes (`nodes.ts`) and of the HTTP API (`api/`).
  *
- * The path of a socket: a route answers with `upgrade()` → the adapter opens the socket → `OpenSockets` pings
+ * The flow of a socket: a route answers with `upgrade()` → the adapter opens the socket → `OpenSockets` pings
  * it and closes it with the listener → `ServerSocket` passes its events to the route's `SocketEvents`.
  *
- * There are three more ways in, for servers that the application has started: `attach()` for `node:http`,
- * `hosting()` for `Deno.serve` and `Bun.serve`, and `acceptor()` for sockets that are open already. From
- * `exchange()` or `OpenSockets` on, the path is the same.
+ * There are three more entry points, for servers that the application has started: `attach()` for
+ * `node:http`, `hosting()` for `Deno.serve` and `Bun.serve`, and `acceptor()` for sockets that are open
+ * already. They join the flows above at `exchange()` or `OpenSockets`.
  *
  * The limits for clients (`limits.ts`): `ConnectionLimiter` refuses clients, `Pace` throttles those that send
  * too fast, and `UnfinishedMessages` closes those that do not finish their messages.
@@ -58,9 +58,9 @@ export interface RequestContext {
   /** See `ServerLimits.messageBytes`. */
   readonly messageBytes: number;
   /**
-   * Returns the response for a client that may not connect because of `ListenOptions.limits`, and undefined for
-   * all other clients. `upgrade()` calls this too. A request handler that does much work before `upgrade()`
-   * should call it first.
+   * Returns the response for a client that may not connect because of `ListenOptions.limits`, and undefined
+   * for all other clients. `upgrade()` calls this too. A request handler that does much work before
+   * `upgrade()` should call `refusal()` before that work.
    */
   refusal(): Response | undefined;
   /**
@@ -112,8 +112,8 @@ export interface ListenOptions {
   readonly trustProxy?: readonly string[] | undefined;
   /**
    * How long a client may be silent before its socket is closed, in milliseconds. A silent client is pinged
-   * before that, and every WebSocket client answers pings by itself. Each message of a client must arrive
-   * completely within this time. At least 500; default 25,000.
+   * before that, and every WebSocket client answers pings by itself. This timeout also applies to partially
+   * received messages: see `limits.unfinishedBytes`. At least 500; default 25,000.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */
@@ -164,7 +164,7 @@ export interface Listener {
   readonly hostname: string;
   /** The bound port, assigned by the operating system if `ListenOptions.port` is 0. */
   readonly port: number;
-  /** `http://host:port` or `https://host:port`, as this machine reaches the server. */
+  /** The URL for reaching the server from this machine: `http://host:port` or `https://host:port`. */
   readonly url: string;
   /**
    * Accepts no more connections and closes all sockets with 1001. Sockets and requests that have not ended

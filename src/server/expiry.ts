@@ -18,9 +18,9 @@ const RENEW_BEFORE_MS = 60_000;
  */
 const RENEW_MS_MIN = 20;
 /**
- * The maximum number of outstanding renewal requests that a client may still answer. A client receives about
- * 12 in the last minute before its credentials expire. Each answer restarts the `authorize` checks, so
- * without a limit the client could delay being refused.
+ * The maximum number of outstanding renewal requests that a client may still answer. The server sends about
+ * 12 requests in the last minute before the credentials expire. Each answer restarts the `authorize` checks,
+ * so without a limit a client could save up answers and use them to postpone a refusal.
  */
 const UNANSWERED_MAX = 16;
 
@@ -33,9 +33,9 @@ export interface Authorization {
   /** The URL and headers of the client's handshake. */
   readonly url: string;
   readonly headers: Headers;
-  /** Identifies the client again. Undefined if the client cannot renew its credentials. */
+  /** Authenticates renewed credentials. Undefined if the client cannot renew its credentials. */
   readonly identify: ((request: Request) => Promise<Admission>) | undefined;
-  /** Called when the client has sent new credentials. */
+  /** Called when the client's new credentials have been accepted. */
   readonly renewed: (identity: Identity) => void;
 }
 

@@ -92,8 +92,8 @@ export function hosting(
       host.from,
       pathOf(request.url),
     );
-    // Removes the old response first. Otherwise Hono would use a copy of the new one, which could not upgrade
-    // the request.
+    // Clears `c.res` first. Otherwise Hono would copy the new response, and only the original object can
+    // complete the upgrade.
     c.res = undefined;
     c.res = answer.kind === "response"
       ? answer.response
@@ -191,8 +191,8 @@ function upgradeOnDeno(
     return undefined;
   }
   const { socket, response } = upgraded;
-  // Sets the header, because Deno's option `protocol` fails if the client has sent a comma without a space
-  // between its subprotocols.
+  // Sets the header directly, because Deno's option `protocol` fails if the client lists its subprotocols as
+  // `a,b` instead of `a, b`.
   if (wanted.protocol !== undefined) response.headers.set("sec-websocket-protocol", wanted.protocol);
   openStandard(socket, wanted, sockets, settings);
   return response;

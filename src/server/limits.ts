@@ -12,13 +12,13 @@ import { checkOptions, type OptionRules, whole } from "../lib/option_rules.ts";
 export interface ServerLimits {
   /**
    * The maximum number of connected clients. Further clients get status 503. The default is about 70% of the
-   * file descriptors that are free when the server starts. Higher values have the same effect as the default.
-   * Where the server cannot count the free descriptors, there is no limit by default: on systems other than
-   * Linux, and on Deno without `--allow-all`.
+   * file descriptors that are free when the server starts. This is also the upper bound for a configured
+   * value. Where the server cannot count the free descriptors, there is no limit by default: on systems other
+   * than Linux, and on Deno without `--allow-all`.
    *
-   * On Bun, the default is also low enough that unfinished messages of all clients fit into half of the
-   * memory, because `unfinishedBytes` cannot work there. This does not apply to the application's own
-   * `Bun.serve`: its `maxPayloadLength` decides how long messages may be.
+   * On Bun, `unfinishedBytes` has no effect, so the default may be lower: one message of the maximum size
+   * from every client must fit into half of the memory. The default is not lowered if the application calls
+   * `Bun.serve` itself, because its own `maxPayloadLength` then determines that size.
    */
   readonly connections?: number | false | undefined;
   /** The maximum number of connected clients per address. Further clients get status 429. Default 1,000. */

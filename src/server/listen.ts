@@ -135,9 +135,9 @@ export function clientSettings(
 }
 
 /**
- * The error codes that a runtime may report when this machine does not have the address. Bun reports EINVAL for
- * a name that does not exist, and Deno for a foreign IPv4 address. EAFNOSUPPORT is for IPv6 addresses on
- * machines without IPv6, EAI_AGAIN for names while the DNS does not answer.
+ * The error codes that a runtime may report when this machine does not have the address. EINVAL means an
+ * unknown host name on Bun, and another machine's IPv4 address on Deno. EAFNOSUPPORT means that this machine
+ * has no IPv6. EAI_AGAIN means that the DNS server does not answer.
  */
 const NO_ADDRESS: ReadonlySet<unknown> = new Set([
   "EADDRNOTAVAIL",

@@ -17,15 +17,14 @@ import {
 
 /**
  * The rate limit for logging refusals and explaining them to the refused node: a small burst, then one per
- * minute. The explanation is the close reason of a socket, because most runtimes do not reveal why an upgrade
- * was refused. All other refused nodes get the status 403, which costs less.
+ * minute. Most runtimes do not reveal why an upgrade was refused, so the server accepts the socket and closes
+ * it with the explanation as the reason. Above the limit, it answers with the status 403, which costs less.
  */
 const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
 /**
- * The rate limit for routing handshakes from strangers (callers without the cluster's secret): a small burst,
- * then one per second. Further strangers are refused before routing, which takes much less CPU time. Without
- * this limit, nodes of this cluster would have to wait behind the strangers, and their attempts to connect
- * would time out.
+ * Limits how many handshakes from strangers (callers without the cluster's secret) reach the router: a small
+ * burst, then one per second. The listener refuses the rest directly, at a much lower CPU cost. Otherwise, a
+ * flood of strangers could delay the handshakes of real nodes until they time out.
  */
 const ROUTED_STRANGERS = { burst: EXPLANATIONS.burst, perSecond: 1 };
 /**
@@ -36,9 +35,9 @@ const UNREAD_BYTES_MAX = 65_536;
 
 /**
  * Serves `GET <channelName>`, where other nodes connect. Passes their sockets to the transport, which checks
- * their identity. Refuses strangers, who do not know the cluster's secret, and web pages, which send an
- * `Origin` header, unlike nodes. If the cluster has neither a secret nor the option `dev`, refuses all nodes,
- * because no node can then prove its identity.
+ * their identity. Refuses callers without the cluster's secret. Also refuses requests with an `Origin`
+ * header, which browsers send and nodes do not. If the cluster has neither a secret nor the option `dev`,
+ * refuses all nodes, because no node can then prove its identity.
  */
 export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c: HttpContext) => Response {
   const { clock, logger } = cluster.serving;
@@ -61,8 +60,8 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
         // `remote.loopback` is false for that node.
         sameHost: isLoopback(remote.address),
       };
-      // The first message on the socket is the hello. It may be longer than the transport's packets, so the
-      // limit is at least `PACKET_BYTES_MAX`.
+      // A node's first message (`hello`) may be longer than the transport's packet limit, so the socket
+      // accepts at least `PACKET_BYTES_MAX`.
       const messageBytesMax = Math.max(acceptor.packetBytesMax, PACKET_BYTES_MAX);
       return upgrade(c, (socket) => acceptor.accept(socket, end), {
         messageBytesMax,
@@ -82,7 +81,7 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
   };
 }
 
-/** Returns the option `refuse` of `listen()` for a port where nodes connect. */
+/** Returns a `ListenOptions.refuse` callback that enforces `ROUTED_STRANGERS`. */
 export function refuseStrangers(cluster: ServedCluster): ListenOptions["refuse"] {
   const { acceptor, clock } = cluster.serving;
   if (acceptor === null) return undefined;

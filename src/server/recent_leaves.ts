@@ -1,12 +1,13 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 
-/** A client that has left a channel this many times in one period must wait for the next period to subscribe. */
+/** How often a client may leave a channel within `PERIOD_MS` before its next subscription is delayed. */
 const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
 
 /**
- * Throttles a client that repeatedly joins and leaves a channel. With presence, each join and leave is a
- * message to all nodes and members, and members with a slow network would be closed with 4008.
+ * Throttles a client that repeatedly joins and leaves a channel. With presence, every join and leave is sent
+ * to all nodes and members. A flood of these events could get members on slow networks disconnected with
+ * 4008.
  */
 export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
@@ -31,7 +32,7 @@ export class RecentLeaves {
     return (this.#pause ??= Promise.withResolvers()).promise;
   }
 
-  /** Ends the period. */
+  /** Resets the counts, and lets delayed subscriptions proceed. */
   clear(): void {
     this.#counts.clear();
     this.#timer?.cancel();

@@ -40,9 +40,9 @@ export class Replies {
   }
 
   /**
-   * Returns the frame that replies to a request. If the request was handled before, this is the remembered
-   * reply. Otherwise, calls `answer` for the data of the reply. If this node may have handled the request and
-   * forgotten the reply, it replies with the error `node-lost`.
+   * Returns the reply frame for a request. Calls `answer` for a new request, and uses the remembered reply
+   * for a repeated one. If this node may have handled the request and forgotten the reply, it replies with
+   * the error `node-lost`.
    */
   to(
     { sender, number, ageMs }: RequestFrame,

@@ -77,8 +77,8 @@ export const HOSTED_RULES: OptionRules<HostedOptions> = { ...ROUTE_RULES, ...CLI
  * - `/api/*`: the HTTP API
  *
  * Close codes that clients may see: 1001 the node shuts down (the reason may be `{"redirect":"ws://…"}`),
- * 1008 a message was not finished, 1009 a message was too long, 1011 a handler failed, 4001 unauthorized, 4008 the client
- * read too slowly, 4409 a newer connection has the same connectionId.
+ * 1008 a message was not finished, 1009 a message was too long, 1011 a handler failed, 4001 unauthorized,
+ * 4008 the client read too slowly, 4409 a newer connection has the same connectionId.
  *
  * @example
  * ```ts
@@ -96,7 +96,7 @@ export function publicRoutes(cluster: ServedCluster, options: HostedOptions): Ho
   return httpRoutes(cluster, options).route("/", clientRoutes(cluster, options));
 }
 
-/** Returns only the route for clients. */
+/** Returns an app with a single route: the WebSocket endpoint for clients. */
 export function clientRoutes(cluster: ServedCluster, options: RouteOptions): HonoApp<ServerBindings> {
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
@@ -105,7 +105,7 @@ export function clientRoutes(cluster: ServedCluster, options: RouteOptions): Hon
   return app;
 }
 
-/** Returns `/healthz`, `/readyz` and the HTTP API. */
+/** Returns an app that serves `/healthz`, `/readyz` and the HTTP API. */
 export function httpRoutes(cluster: ServedCluster, options: HostedOptions): HonoApp<ServerBindings> {
   checkOptions<HostedOptions>(options, HOSTED_RULES, ["apiToken", "apiTokens"]);
   const { dev, logger, acceptor } = cluster.serving;
@@ -128,7 +128,7 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
 /**
  * Returns only the route for other nodes, or none if the nodes communicate through a broker.
  *
- * @throws FlotillaError `invalid-option` if it has the same path as another route.
+ * @throws FlotillaError `invalid-option` if `channelName` is the path of another route.
  */
 export function nodeRoutes(
   cluster: ServedCluster,
@@ -162,8 +162,8 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
 
 /**
  * Returns warnings about problems that do not stop the node from serving clients. The status stays 200
- * despite these problems, because a restart or another node would not help. The warnings are public, so the
- * details are only in `/api/cluster`.
+ * despite these problems, because a restart or another node would not help. Anybody can read the warnings
+ * without a token, so the details are only in `/api/cluster`.
  */
 function warningsOf(cluster: ServedCluster): { readonly warnings?: readonly string[] } {
   if (!cluster.running || cluster.view().raft.storageFault === null) return {};

@@ -42,8 +42,7 @@ export interface Serving {
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null;
   /**
-   * Whether there is memory (`clientBytesMax`) for another client. If necessary, closes the connections of
-   * slow clients.
+   * Returns whether another client fits within `clientBytesMax`. May disconnect slow clients to make room.
    */
   makeRoomForClient(): boolean;
   /** Handles a stream frame from an SDK client. @throws FlotillaError `malformed` */
@@ -124,7 +123,8 @@ export interface RouteOptions {
   /**
    * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
    * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs
-   * from the returned connectionId. `remote` is the client's address. Behind a proxy, this needs the option `trustProxy`.
+   * from the returned connectionId. `remote` is the client's address. Behind a proxy, set `trustProxy`, or
+   * `remote` is the proxy's address.
    *
    * Without `authenticate` anybody may connect. Then clients can choose their id with `?id=` only if the
    * cluster has the option `dev`: otherwise they could take over the connections of others.
@@ -136,11 +136,14 @@ export interface RouteOptions {
   /**
    * Decides whether a client may subscribe to a channel, publish in it, or list its members. Returns true or
    * false. To allow `subscribe`, it can also return `{ info }`, which other clients see as the member's info.
+   * The client is refused if the function returns anything else, throws, or takes more than 10 s.
+   *
    * The server caches granted permissions until the client renews its credentials, or until
-   * `channel.remove()` removes the client from the channel. The client is also refused if the function
-   * returns anything else, throws, or takes more than 10 s. If it throws or takes too long while it checks a
-   * subscription for new credentials, the connection closes with 1011, and the SDK reconnects. Default:
-   * clients may do nothing in channels, unless the cluster has the option `dev`.
+   * `channel.remove()` removes the client from the channel. After a renewal, the client's subscriptions are
+   * checked again. If the function then throws or times out, the connection closes with 1011, and the SDK
+   * reconnects.
+   *
+   * Default: clients may do nothing in channels, unless the cluster has the option `dev`.
    */
   readonly authorize?: (
     access: ChannelAccess,
@@ -180,8 +183,8 @@ export interface RouteOptions {
     identity: Identity,
   ) => unknown;
   /**
-   * The bearer token of the HTTP API, which allows every request. Without a token, the API refuses all requests,
-   * unless the cluster has the option `dev`.
+   * A bearer token that grants full access to the HTTP API. If no token is configured, the API refuses all
+   * requests, unless the cluster has the option `dev`.
    */
   readonly apiToken?: string;
   /** Additional API tokens, each mapped to its scope, for example `{ [token]: "send" }`. */

@@ -22,8 +22,8 @@ export const NO_EVENTS: SocketEvents = { message() {}, drain() {}, close() {} };
  *   close() {},
  * }), { messageBytesMax: 65_536 }));
  * ```
- * @throws FlotillaError `unsupported` if the app is not served by `listen()` or `serve()`, unless the route is one
- * of `flotillaRoutes()`.
+ * @throws FlotillaError `unsupported` if the app is not served by `listen()` or `serve()`. Only the routes of
+ * `flotillaRoutes()` can upgrade requests in other servers.
  */
 export function upgrade(c: HttpContext, open: OpenSocket, options: UpgradeOptions): Response {
   if (!wantsWebSocket(c)) {

@@ -68,10 +68,11 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   readonly #events: SocketIoNamespace;
   #id: string;
   #isClosed = false;
-  /** One function per pending wait for acknowledgements. Closing this server calls them to end the waits. */
+  /** Each function ends one pending wait for acknowledgements. `close()` calls all of them. */
   readonly #waits = new Set<() => void>();
   /**
-   * How many servers got the current broadcast. Set only briefly, for Socket.IO's call of `serverCount()`.
+   * How many servers the current broadcast was sent to. Set only briefly, for Socket.IO's call of
+   * `serverCount()`.
    */
   #reached: Promise<number> | undefined;
 
@@ -81,7 +82,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     this.#events = namespace;
     this.#cluster = cluster;
     this.#servers = servers;
-    // Joins here and not in `init()`, because Socket.IO 4.8.1 and older never call `init()`.
+    // Registers the adapter here and not in `init()`, because Socket.IO 4.8.1 and older never call `init()`.
     this.#id = servers.join(this);
   }
 
@@ -92,8 +93,8 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   }
 
   /**
-   * Also rejoins the other servers if this server was closed and then attached again. Socket.IO does not
-   * report that to its adapters, so a new socket is the only sign.
+   * Also registers the adapter again if the Socket.IO server was closed and then reattached. Socket.IO does
+   * not tell adapters about reattaching, so a new socket is the only sign of it.
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     if (this.#isClosed) this.#id = this.#servers.join(this);
@@ -137,7 +138,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     super.broadcastWithAck(packet, options, countClients, acknowledge);
   }
 
-  /** Resolves with the number of servers that got the packet, including this one. */
+  /** Resolves with the number of servers that the packet was sent to, including this one. */
   #broadcastWithAck(
     packet: object,
     options: BroadcastOptions,

@@ -27,7 +27,7 @@ const BUSY_BATCH_MS = 1;
 const DELIVERY_MS = 60_000;
 /**
  * The maximum number of bytes in flight to other nodes. This limit matters only while a new node waits for
- * its peers. Later, the cluster's lower limit for each node (`waitingBytesMax`) is reached first.
+ * its peers. Later, the cluster's smaller per-node limit (`waitingBytesMax`) is reached first.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 
@@ -57,13 +57,13 @@ export interface Answers<Answer> {
 
 type Reply = string | Bytes | FlotillaError;
 
-/** A message in a batch. `sender` identifies the member that has sent it. */
+/** A message in a batch. `sender` is an id that `join()` has returned. */
 type Envelope = readonly [sender: string, namespace: string, message: Uint8Array];
 
 /**
  * The Socket.IO servers of this process that use one cluster. Sends their messages to the servers of all
- * nodes, in order, and dispatches incoming messages. Other servers in this process get the messages in the
- * same way.
+ * nodes, in order, and dispatches incoming messages. Messages between two servers in this process also go
+ * through the cluster.
  */
 export class LocalServers<Message> {
   readonly #cluster: AdapterCluster;
@@ -78,7 +78,7 @@ export class LocalServers<Message> {
     this.#cluster = cluster;
   }
 
-  /** Adds a member. Returns the id with which it sends messages. */
+  /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
   join(member: Member<Message>): string {
     const id = hex(this.#cluster.serving.random.bytes(8));
     const { namespace } = member;
@@ -92,9 +92,9 @@ export class LocalServers<Message> {
     return id;
   }
 
-  /** Removes a member. Does nothing if it has left. */
+  /** Undoes `join()`. Idempotent. */
   leave(id: string, namespace: string): void {
-    // The node may shut down before the timer of the batch fires.
+    // Sends the pending batch now, because the node may shut down before the scheduled flush.
     this.#flush();
     const members = this.#members.get(namespace);
     members?.delete(id);
@@ -107,7 +107,8 @@ export class LocalServers<Message> {
   /** Sends a message to the same namespace of all other servers. Throws if the message cannot be encoded. */
   tell(sender: string, namespace: string, message: Message): void {
     const encoded = encodeValue(message);
-    // A very long message gets its own batch, so that no other message is lost if a node refuses it.
+    // A very long message gets its own batch, so that no other message is lost if a node refuses the batch as
+    // too large.
     if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
     this.#batch.push([sender, namespace, encoded]);
     this.#batchBytes += encoded.byteLength;
@@ -201,7 +202,8 @@ export class LocalServers<Message> {
  * Whether `reply` means that the node's Socket.IO servers may have missed the message or failed to answer.
  */
 function isFailure(reply: Reply): reply is FlotillaError {
-  // A node without Socket.IO answers `unsupported`. The servers of a lost node are gone.
+  // These two codes are not failures, because there is no server to reach: `unsupported` (the node runs no
+  // Socket.IO) and `node-lost`.
   return reply instanceof FlotillaError && reply.code !== "unsupported" && reply.code !== "node-lost";
 }
 

@@ -59,7 +59,7 @@ export function handleVoteRequest(raft: Raft, message: VoteMessage): StepResult 
     raft.electionElapsed = 0;
     raft.vote = from;
   }
-  // A granted pre-vote carries the term that the candidate asked about, not this member's term.
+  // A granted pre-vote carries the candidate's proposed term, not this member's current term.
   const answer = granted ? term : raft.term;
   refuseOrGrant(raft, type, from, answer, !granted);
   return "taken";

@@ -105,7 +105,7 @@ function handleAppend(raft: Raft, message: AppendMessage): StepResult {
     return "taken";
   }
   // Up to `index`, the leader's log has no term above `logTerm`. Entries of higher terms in this log cannot
-  // match, so the hint for the leader skips them.
+  // match, so the rejection tells the leader to retry from before those entries.
   const { index: hint, term: hintTerm } = raft.log.lastNotAfter(Math.min(index, raft.log.lastIndex), logTerm);
   raft.send({
     type: "append-response",

@@ -85,8 +85,7 @@ function propose(raft: Raft, proposals: readonly Proposal[]): StepResult {
     const second = isChange && pendingConfIndex !== raft.pendingConfIndex;
     const refused = isChange && raft.options.validateConfChanges &&
       (second || whyNotPropose(raft, proposal.change) !== undefined);
-    // A refused configuration change is replaced by an empty entry. When the proposer finds the empty entry
-    // in its log, it knows that the change was refused.
+    // A refused configuration change is replaced by an empty entry.
     taken.push(refused ? { type: "normal", data: new Uint8Array() } : proposal);
     if (isChange && !refused) pendingConfIndex = raft.log.lastIndex + taken.length;
   }
@@ -100,9 +99,9 @@ function handleAppendResponse(raft: Raft, progress: Progress, message: AppendRes
   const { from } = message;
   progress.recentActive = true;
   if (message.reject) {
-    // The follower's hint is the last entry of its log that may match this log. If this log has an entry of a
-    // higher term at that index, the two entries differ. The next probe then skips all entries of that higher
-    // term.
+    // `message.hint` is the last index at which the follower's log may match the leader's. Up to that index,
+    // the follower has no term above `hintTerm`, so the leader skips back over its own entries of higher
+    // terms.
     const hint = message.hintTerm > 0
       ? raft.log.lastNotAfter(Math.min(message.hint, raft.log.lastIndex), message.hintTerm).index
       : message.hint;

@@ -105,8 +105,8 @@ export class RaftLog {
     entries: readonly Entry[],
   ): number | undefined {
     if (!this.matches(index, term)) return undefined;
-    // If this log already has some of the entries, they are not written again. The entries after them stay,
-    // because a delayed append must not shorten the log.
+    // Writes only from the first entry that is missing or conflicts. Without a conflict, nothing is
+    // truncated, because a delayed append must not shorten the log.
     const fresh = entries.findIndex((entry) => !this.matches(entry.index, entry.term));
     if (fresh >= 0) this.append(fresh === 0 ? entries : entries.slice(fresh));
     const last = index + entries.length;
@@ -119,10 +119,9 @@ export class RaftLog {
   }
 
   /**
-   * Guesses how far this log can match another log that has `term` at `index`: up to the last entry at or
-   * below `index` whose term is `term` or lower. Returns that entry's index and term; the term is 0 if it is
-   * unknown. Each guess skips whole terms, while the paper's basic method goes back one entry at a time
-   * (paper, end of 5.3).
+   * Returns the index and term of the last entry at or below `index` whose term is at most `term`. The
+   * returned term is 0 if it is unknown. After a rejected append, this lets the leader skip back over whole
+   * terms instead of one entry at a time (paper, end of 5.3).
    */
   lastNotAfter(index: number, term: number): { index: number; term: number } {
     for (let guess = index; guess > 0; guess--) {
@@ -170,8 +169,8 @@ export class RaftLog {
     if (last === undefined) return;
     this.#applying = last.index;
     this.#applyingBytes += entryBytesOf(entries);
-    // Pauses applying when the byte limit is reached. If `entries` ends before the commit index,
-    // `nextCommitted()` has cut the list at that limit, so applying pauses too.
+    // Pauses at the byte limit. If `entries` ends before the commit index, the next entry did not fit, which
+    // also counts as reaching the limit.
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax || last.index < this.committed;
   }
 

@@ -35,15 +35,12 @@ export function appliedTo(raft: Raft, index: number, bytes: number): void {
   leaveJointIfDue(raft);
 }
 
-/**
- * On a leader: leaves a joint configuration that has `autoLeave` set, as soon as it is in force (thesis,
- * 4.3).
- */
+/** If a joint configuration with `autoLeave` is in force, the leader proposes to leave it (thesis, 4.3). */
 export function leaveJointIfDue(raft: Raft): void {
   const { configuration } = raft.tracker;
   const due = raft.role === "leader" && configuration.autoLeave && raft.log.applied >= raft.pendingConfIndex;
-  // During a leadership transfer, this leader proposes nothing. The next leader will leave the joint
-  // configuration.
+  // During a leadership transfer, this leader proposes nothing. Whichever member leads afterwards proposes to
+  // leave the joint configuration.
   if (!due || raft.transferee !== NO_ID || raft.tracker.progress(raft.id) === undefined) return;
   raft.pendingConfIndex = raft.log.lastIndex + 1;
   appendProposals(raft, [{ type: "conf-change", change: LEAVE_JOINT }]);
@@ -51,13 +48,13 @@ export function leaveJointIfDue(raft: Raft): void {
 }
 
 /**
- * Replaces the log and the configuration with those of a leader's snapshot. Returns false if the snapshot has
- * nothing new. The snapshot's configuration may lack this member, because the entry that adds it may come
- * after the snapshot.
+ * Replaces the log and the configuration with those of a leader's snapshot. Returns false if the snapshot is
+ * not needed or cannot be used. The snapshot's configuration may lack this member, because the entry that
+ * adds it may come after the snapshot.
  */
 export function restore(raft: Raft, snapshot: Snapshot): boolean {
-  // Configuration changes among entries that are still being applied would overwrite the snapshot's
-  // configuration, so the snapshot is ignored. The leader sends it again later.
+  // Ignores the snapshot while entries are being applied, because one of them could overwrite the snapshot's
+  // configuration with an older one. The leader sends the snapshot again later.
   if (snapshot.index <= raft.log.committed || raft.log.isApplying) return false;
   const configuration = configurationOf(snapshot.confState);
   if (typeof configuration === "string") return false;

@@ -56,9 +56,9 @@ export interface RaftOptions {
    * quorum answers. Until the lease ends, the leader answers reads without another round. Default 0: no
    * lease, every read needs a round.
    *
-   * Leases are safe only under two conditions. No node's clock may run `electionTicks / leaseTicks` times as
-   * fast as another's. After a process was suspended, it must call `tick()` for the missed time before it
-   * calls any other method.
+   * Leases are safe only under two conditions. The speeds of any two nodes' clocks must differ by a factor of
+   * less than `electionTicks / leaseTicks`. After a process was suspended, it must call `tick()` for the
+   * missed time before it calls any other method.
    */
   readonly leaseTicks?: number;
   /** Whether a leader steps down when it is no longer a voter (thesis, 4.2.2). Default true. */

@@ -44,7 +44,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // Assumes that the member received the snapshot; the answer to the first probe shows if it did not.
+    // If a snapshot was sent, assumes that it arrived. A member that missed it will reject the next append.
     const from = this.state === "snapshot" ? Math.max(this.match, this.pendingSnapshot) : this.match;
     this.#become("probe");
     this.next = from + 1;
@@ -100,9 +100,9 @@ export class Progress {
   }
 
   /**
-   * Records that the member rejected an append whose preceding entry is at index `rejected`, and suggested
-   * `hint` as the next index to try. Returns false if the rejection is stale. In that case, nothing needs to
-   * be sent again.
+   * Moves `next` back after the member rejected an append. `rejected` is the index just before that append's
+   * entries. `hint` is the last index at which the logs may match. Returns false, and changes nothing, if the
+   * rejection is stale.
    */
   maybeDecreaseTo(rejected: number, hint: number): boolean {
     if (this.state === "replicate") {

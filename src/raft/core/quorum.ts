@@ -48,10 +48,7 @@ export function majorityVote(voters: Voters, votes: ReadonlyMap<RaftId, boolean>
   return granted + missing >= needed ? "pending" : "lost";
 }
 
-/**
- * The result of an election in a joint configuration: it must be won in both sets, and is lost if it is lost
- * in one.
- */
+/** Tallies an election in a joint configuration. The candidate needs a majority in both voter sets. */
 export function jointVote(voters: JointVoters, votes: ReadonlyMap<RaftId, boolean>): VoteResult {
   const incoming = majorityVote(voters.incoming, votes);
   const outgoing = majorityVote(voters.outgoing, votes);

@@ -25,8 +25,8 @@ export class Raft {
   /** On a leader: the member that leadership is being transferred to (thesis, 3.10). */
   transferee: RaftId = NO_ID;
   /**
-   * On a leader: whether it has asked another member to campaign in spite of this leader's lease. If so, this
-   * leader uses no lease for the rest of its term.
+   * On a leader: whether it has sent `timeout-now` in this term. The receiver may then be elected at any
+   * time, so this leader can no longer rely on a lease.
    */
   leaseGivenAway = false;
   /**
@@ -37,7 +37,7 @@ export class Raft {
   /** On a leader: payload bytes of the entries that it appended in this term and that are not applied yet. */
   uncommittedBytes = 0;
   reads: ReadRounds;
-  /** Ticks since the start. */
+  /** Ticks since this member started. */
   now = 0;
   /**
    * On a leader: ticks since the last quorum check. On other members: ticks since this member last received a
@@ -125,10 +125,7 @@ export class Raft {
     return { term: this.term, vote: this.vote, commit: this.log.committed };
   }
 
-  /**
-   * Queues `message` for its receiver. If the receiver is this member itself, `toSelf` explains when the
-   * message is handled.
-   */
+  /** Queues `message`. It is delivered as part of processing the next `Ready`. */
   send(message: Message): void {
     if (message.to === this.id) this.toSelf.push(message);
     else if (promisesStorage(message)) this.answers.push(message);

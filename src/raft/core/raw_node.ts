@@ -44,9 +44,9 @@ export class RawNode {
   constructor(options: RaftOptions) {
     this.#raft = new Raft(resolveRaftOptions(options));
     this.#softState = this.#currentSoftState();
-    // After a crash, the member may have found a higher term or commit index in its log than in the stored
-    // hard state. The first `Ready` then contains the higher values, because they differ from `#hardState`.
-    // So they are stored before any message is sent or a configuration comes into force.
+    // After a crash, the log may imply a higher term or commit index than the stored hard state has.
+    // `#hardState` starts with the stored values, so the first `Ready` reports the higher ones as a change.
+    // They are then persisted before any message is sent or any configuration is applied.
     const { log, hardState } = this.#raft;
     const untouched = log.lastIndex < log.firstIndex ? hardState : INITIAL_HARD_STATE;
     this.#hardState = options.storage.initialState().hardState ?? untouched;
@@ -126,8 +126,8 @@ export class RawNode {
    */
   forgetLeader(): StepResult {
     const raft = this.#raft;
-    // If leases are enabled, a follower must not forget its leader. The leader may be answering reads because
-    // it relies on the follower not to vote for another candidate.
+    // If leases are enabled, a follower must not forget its leader. The leader's lease is safe only as long
+    // as its followers refuse to vote for other candidates.
     if (raft.role !== "follower" || raft.options.leaseTicks > 0) return "ignored";
     raft.lead = NO_ID;
     return "taken";
@@ -143,8 +143,8 @@ export class RawNode {
   }
 
   /**
-   * Reports whether the snapshot sent to `id` arrived. Must be called for every snapshot that was sent: until
-   * then, or until `id` acknowledges the snapshot, the leader sends no entries to `id`.
+   * Reports whether the snapshot sent to `id` arrived. Must be called for every snapshot that was sent.
+   * Replication to `id` is suspended until this call, or until `id` acknowledges the snapshot.
    */
   reportSnapshot(id: RaftId, arrived: boolean): void {
     const progress = this.#leaderProgress(id);
@@ -187,10 +187,10 @@ export class RawNode {
     const hardState = this.#changedHardState();
     const snapshot = log.unstable.nextSnapshot();
     const committedEntries = log.nextCommitted();
-    // The commit index needs a sync only if it brings a configuration into force. Without the sync, a member
-    // could restart with the previous configuration. It could then need votes from members that were removed
-    // and no longer exist. (In the paper, servers use a configuration as soon as it is in their log, which is
-    // synced; thesis, 4.1.)
+    // A new commit index must be synced to disk only if it commits a configuration change. Without the sync,
+    // a member could restart with the previous configuration. It could then need votes from members that were
+    // removed and no longer exist. (In the paper, servers use a configuration as soon as it is in their log,
+    // which is synced; thesis, 4.1.)
     const mustSync = entries.length > 0 || snapshot !== undefined ||
       committedEntries.some(({ type }) => type === "conf-change") ||
       (hardState !== undefined &&

@@ -28,7 +28,7 @@ function openRead(raft: Raft, read: WaitingRead): void {
 
 /**
  * Whether a quorum answered so recently that its members cannot have elected another leader yet (thesis,
- * 6.4.1). There is no lease after a leadership transfer was started.
+ * 6.4.1). Always false once this leader has told a successor to campaign.
  */
 function hasLease(raft: Raft): boolean {
   if (raft.options.leaseTicks === 0 || raft.leaseGivenAway) return false;

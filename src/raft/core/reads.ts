@@ -7,8 +7,8 @@ import { jointIndex, type JointVoters } from "./quorum.ts";
 import type { RaftId } from "./types.ts";
 
 /**
- * Maximum number of recent heartbeat rounds whose start times are kept for computing the lease. If none of
- * these rounds has reached a quorum, the lease has expired.
+ * Maximum number of recent heartbeat rounds whose start times are kept for computing the lease. If a quorum
+ * has answered only older rounds, the leader has no lease.
  */
 const ROUNDS_REMEMBERED_MAX = 1_024;
 

@@ -37,14 +37,14 @@ export function maybeCommit(raft: Raft): boolean {
   return raft.log.maybeCommit(raft.tracker.committedIndex(), raft.term);
 }
 
-/** Like `maybeSendAppend()`, but also sends an append without entries, to announce the commit index. */
+/** Sends an append even if there are no new entries, for example to announce the commit index. */
 export function sendAppend(raft: Raft, to: RaftId): void {
   maybeSendAppend(raft, to, true);
 }
 
 /**
- * Sends an append to the member `to`, or a snapshot if its next entries were compacted. An append without
- * entries is sent only if `sendIfEmpty` is set. Returns whether anything was sent.
+ * Sends an append to the member `to`, or a snapshot if the entries that it needs were compacted. An append
+ * without entries is sent only if `sendIfEmpty` is set. Returns whether anything was sent.
  */
 export function maybeSendAppend(raft: Raft, to: RaftId, sendIfEmpty: boolean): boolean {
   const progress = raft.tracker.progress(to);
@@ -52,8 +52,8 @@ export function maybeSendAppend(raft: Raft, to: RaftId, sendIfEmpty: boolean): b
   const index = progress.next - 1;
   const logTerm = raft.log.term(index);
   if (logTerm === undefined) return sendSnapshot(raft, to, progress);
-  // If the window is full, an empty append is still sent. If the follower rejects it, earlier appends were
-  // lost.
+  // At the in-flight limit, only an empty append may be sent. It detects loss: the follower rejects it if
+  // earlier appends did not arrive.
   const mayCarry = progress.state !== "replicate" || !progress.inflights.full;
   const entries = mayCarry ? raft.log.entries(progress.next, raft.options.messageBytesMax) : [];
   if (entries === undefined) return sendSnapshot(raft, to, progress);

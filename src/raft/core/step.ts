@@ -45,8 +45,8 @@ function meetHigherTerm(raft: Raft, message: Message): boolean {
       if (type === "vote") raft.becomeFollower(term, NO_ID);
       return true;
     case "pre-vote-response":
-      // A granted pre-vote carries the term that this member asked about. This member enters that term only
-      // when a quorum has granted the pre-vote.
+      // A granted pre-vote carries the next term, which this member proposed. This member enters that term
+      // only when a quorum has granted the pre-vote.
       if (message.reject) raft.becomeFollower(term, NO_ID);
       return true;
     case "append":
@@ -67,9 +67,9 @@ function meetHigherTerm(raft: Raft, message: Message): boolean {
 function meetLowerTerm(raft: Raft, { type, from }: Message): StepResult {
   const { id, term, options } = raft;
   if ((type === "heartbeat" || type === "append") && (options.checkQuorum || options.preVote)) {
-    // This member raised its term in a campaign that the other members ignored, so it now rejects their
-    // leader. From this response, the leader learns the higher term and steps down. The next leader has a
-    // term that this member accepts.
+    // This member may have raised its term in a campaign that the others ignored. It then cannot follow the
+    // leader, whose term is lower. This response makes the leader step down, so that the cluster holds an
+    // election in a higher term and this member can rejoin.
     raft.send({
       type: "append-response",
       from: id,

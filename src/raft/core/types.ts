@@ -33,10 +33,10 @@ export interface ConfStep {
 /**
  * A change of the cluster's membership (thesis, 4.3). `transition` decides whether it passes through a joint
  * configuration:
- * - `auto`: only if there is more than one step; the leader then leaves the joint configuration by itself. An
- *   `auto` change without steps leaves a joint configuration.
- * - `implicit`: always; the leader leaves the joint configuration by itself.
- * - `explicit`: always; the application must propose the `auto` change that leaves it.
+ * - `auto`: only if there is more than one step; the leader then ends the joint configuration automatically.
+ *   An `auto` change without steps ends the current joint configuration.
+ * - `implicit`: always; the leader ends the joint configuration automatically.
+ * - `explicit`: always; the application must end it by proposing an `auto` change without steps.
  */
 export interface ConfChange {
   readonly transition: "auto" | "implicit" | "explicit";
@@ -132,8 +132,8 @@ export interface AppendResponse extends Envelope {
   readonly index: number;
   readonly reject: boolean;
   /**
-   * If rejected: the highest index at which the logs may match, and the term there (0 if unknown). Otherwise
-   * 0 and 0.
+   * If rejected: `hint` is the highest index at which the logs may match, and `hintTerm` is the follower's
+   * term at that index (0 if unknown). If accepted, both are 0.
    */
   readonly hint: number;
   readonly hintTerm: number;
@@ -143,8 +143,8 @@ export interface HeartbeatMessage extends Envelope {
   readonly type: "heartbeat";
   readonly commit: number;
   /**
-   * Number of the leader's heartbeat broadcast. The response repeats this number, so that the leader can
-   * confirm reads and leases.
+   * Sequence number of this heartbeat broadcast. The response echoes it, so that the leader can confirm reads
+   * and leases.
    */
   readonly round: number;
 }
@@ -173,8 +173,8 @@ export interface VoteResponse extends Envelope {
   readonly type: "vote-response" | "pre-vote-response";
   readonly reject: boolean;
   /**
-   * If the sender rejects the vote request and cannot become leader: the last index that it knows to be
-   * committed, and the term of that entry. Otherwise 0 and 0.
+   * The responder's commit index and the term of that entry. Both are 0 unless the responder rejects the
+   * request and cannot become leader itself.
    */
   readonly commit: number;
   readonly commitTerm: number;

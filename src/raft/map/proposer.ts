@@ -13,11 +13,11 @@ import type { Applied } from "../state/replicated_state.ts";
 import type { Result } from "../state/results.ts";
 import { type CallContext, type Wait, Waits } from "./waits.ts";
 
-/** Maximum bytes of commands that are proposed in one message. */
+/** Maximum bytes of commands in one batch. A larger command is proposed on its own. */
 const BATCH_BYTES = 32_768;
 /**
- * Maximum bytes of commands that are proposed and have no result yet. The link to the leader can queue more
- * than that, so the commands alone never fill its queue.
+ * Maximum total size of the proposed commands that await a result. It is below the capacity of a link's send
+ * queue, so commands alone never fill that queue.
  */
 const IN_FLIGHT_BYTES_MAX = 2_097_152;
 

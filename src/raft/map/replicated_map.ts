@@ -134,7 +134,10 @@ export class NodeReplicatedMap implements ReplicatedMap {
     };
   }
 
-  /** Returns this node's state: at once for a stale read, otherwise as soon as a read is linearizable. */
+  /**
+   * Returns this node's state. Unless `options.stale` is set, first waits until the state contains all
+   * acknowledged writes.
+   */
   async #look(options: ReadOptions): Promise<ReplicatedState> {
     if (options.stale !== true) await this.#context.reads.barrier(options);
     const state = this.#context.holder.member?.state;

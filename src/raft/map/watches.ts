@@ -69,8 +69,8 @@ export class Watches {
     if (this.#behind !== undefined) return;
     const changes = [...state.changesFrom(this.#state)];
     this.#state = state;
-    // A map with a lower revision, or with the same revision but different content, may lack changes that
-    // watchers have seen.
+    // Ends all watches if the revision went back, or if the content changed but the revision did not. In both
+    // cases, changes that watchers have seen may be lost.
     if (revision < before || (revision === before && changes.length > 0)) this.#epoch++;
     this.#hub.restart(revision);
     this.#hasNews = true;

@@ -48,13 +48,15 @@ export interface MemberHost {
 }
 
 /**
- * Gives access to this node's member. Keep a reference to this object, not to the member, because the node
- * gets a new member when it joins or re-forms a cluster.
+ * Gives access to this node's current `RaftMember`. Keep a reference to the holder, because the `RaftMember`
+ * is replaced when the node joins or re-forms a cluster.
  */
 export interface MemberHolder {
-  /** This node's member; undefined while the node belongs to no cluster. */
+  /** This node's Raft instance; undefined while the node belongs to no cluster. */
   readonly member: RaftMember | undefined;
-  /** Like `member`, but also undefined while the member must not take part in Raft. */
+  /**
+   * Like `member`, but also undefined while this node's Raft is suspended or the cluster is being re-formed.
+   */
   readonly active: RaftMember | undefined;
 }
 
@@ -137,7 +139,7 @@ export class RaftMember {
     return this.voters.filter((id) => this.#state.member(id)?.witness !== true);
   }
 
-  /** Voters that do not hold the state: at most one, or two while one replaces the other. */
+  /** Voters that do not hold the state. There is at most one, except while a witness is being replaced. */
   get witnesses(): RaftId[] {
     return this.voters.filter((id) => this.#state.member(id)?.witness === true);
   }
@@ -278,7 +280,7 @@ export class RaftMember {
   }
 }
 
-/** Explains why `data` is not a state of the cluster `clusterId`; undefined if it is one. */
+/** Checks that `data` is a valid encoded state of the cluster `clusterId`. Returns the problem, if any. */
 export function stateFault(data: Uint8Array, clusterId: string): string | undefined {
   try {
     return ReplicatedState.restore(data).clusterId === clusterId

@@ -57,9 +57,9 @@ export class Pulse {
     const passed = now - this.#tickedAt;
     this.#latenessMs += (Math.max(0, passed - tickMs) - this.#latenessMs) * LATENESS_WEIGHT;
     const ticks = Math.max(1, Math.floor(passed / tickMs));
-    // The time since the last whole tick counts towards the next tick, unless the process was suspended.
+    // Carries the leftover fraction of a tick over to the next call, unless the process was suspended.
     this.#tickedAt = ticks > ticksMax ? now : Math.min(now, this.#tickedAt + ticks * tickMs);
-    // Sets the next timer before calling `tick()` and `beat()`, because these may stop this pulse.
+    // Sets the next timer before calling `tick()` and `beat()`, so that they can cancel it with `stop()`.
     this.#arm();
     this.#host.tick(Math.min(ticks, ticksMax));
     if (now - this.#beatAt < BEAT_MS) return;

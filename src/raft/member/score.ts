@@ -50,7 +50,8 @@ export class Handover {
   #betterSince: number | undefined;
 
   /**
-   * Whether the score `other` has been clearly above `own` for long enough. `now`: ms of a monotonic clock.
+   * Whether the other node's score has exceeded this node's by at least `TRANSFER_POINTS` for
+   * `TRANSFER_AFTER_MS`. `now`: monotonic time in ms.
    */
   isDue(own: number, other: number, now: number): boolean {
     if (other - own < TRANSFER_POINTS) this.#betterSince = undefined;

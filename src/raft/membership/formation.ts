@@ -3,12 +3,13 @@
  * This file is pure: it compares the identities that nodes announce. founder.ts carries out its verdicts.
  *
  * One node, the coordinator, proposes a plan. The plan lists every member with its raftId, the id under which
- * the member votes. All members must agree. A node agrees to a new cluster only while it belongs to none, and
- * to a re-formation only while it belongs to no cluster or to the one that has lost its quorum. Once all have
- * agreed, the cluster exists, first in the coordinator's storage.
+ * the member votes. All members must agree. A node that already belongs to a cluster agrees only to re-form
+ * that cluster. Once all have agreed, the coordinator creates the cluster in its storage and sends the first
+ * snapshot to the others.
  *
- * Two plans may contain the same node. Their clusters can never both count its vote, because a raftId belongs
- * to one cluster at a time and never returns to an earlier one. So no two clusters share a quorum.
+ * Two plans may contain the same node. The two resulting clusters can never both count that node's vote,
+ * because a raftId belongs to one cluster at a time and never returns to an earlier one. So no two clusters
+ * share a quorum.
  */
 import { EMPTY_CONF_STATE } from "../core/configuration.ts";
 import { jointVote, type JointVoters, voterIds } from "../core/quorum.ts";
@@ -100,8 +101,8 @@ function judgeCount(scene: Scene, count: number): Verdict {
 
 function begin(scene: Scene, nodeIds: readonly string[]): Verdict {
   const members = plannedMembers(scene, nodeIds);
-  // The coordinator is the first active member. An inactive one, for example a removed node, must not
-  // propose plans.
+  // The coordinator is the active node with the lowest nodeId. An inactive node, such as a removed one, must
+  // not propose plans.
   const coordinator = members.find(({ nodeId }) => scene.peers.get(nodeId)?.inactive !== true);
   if (coordinator !== undefined && coordinator.nodeId !== scene.nodeId) {
     return waits(`waiting for ${coordinator.nodeId} to form the cluster`);
@@ -118,17 +119,17 @@ export function judgeMember(scene: MemberScene): Verdict {
     id === nodeId ? own : id === undefined ? undefined : peers.get(id);
   const everybody = new Map([...peers, [nodeId, own] as const]);
   const here = new Map([...everybody.values()].map((identity) => [identity.raftId, identity]));
-  // A voter has lost its log if its node is connected with a new raftId, and either belongs to no cluster or
-  // is a member of this cluster under the new raftId. If the node belongs to a cluster but its new raftId is
-  // not a member here, this node may have missed a membership change.
+  // A voter whose node is back with a new raftId has lost its log. Exception: the voter's node is in a
+  // cluster, but the local configuration lacks the new raftId. That configuration may then be out of date.
   const lost = named.filter(({ raftId, nodeId: id }) => {
     const identity = present(id);
     return identity !== undefined && !here.has(raftId) &&
       (identity.clusterId === null || scene.members.has(identity.raftId));
   });
   const possible = new Map(keepers.map((raftId) => [raftId, !lost.some((one) => one.raftId === raftId)]));
-  // The witness counts as lost if none of the voters can ever get its vote: each has lost its log, or has a
-  // log for which the witness will never vote. A disconnected voter may still get the vote.
+  // The witness counts as lost if it can never vote for any voter again. That is the case when every voter
+  // has either lost its log or announced `nodesToReform` above 0. While a voter is disconnected, the witness
+  // does not count as lost.
   const isWitnessLost = keepers.every((id) =>
     possible.get(id) === false || (here.get(id)?.nodesToReform ?? 0) > 0
   );

@@ -21,8 +21,8 @@ export interface FounderHost {
 
 /**
  * Minimum number of reminders that a coordinator sends before it withdraws its plan and backs off. The actual
- * number is random and below twice this minimum. If no plan were withdrawn, two coordinators could wait
- * forever, each for a node that has agreed to the other's plan.
+ * number is random and below twice this minimum. Withdrawing breaks the deadlock in which two coordinators
+ * each wait for a node that has agreed to the other's plan.
  */
 const REMINDERS = 4;
 
@@ -33,7 +33,7 @@ export class Founder {
   /** How many calls of `remind()` must pass before this node proposes a plan again. */
   #pause = 0;
   /**
-   * The plan to which this node has agreed. It agrees to no other plan until the cluster exists, the
+   * The plan to which this node has agreed. The node ignores other coordinators until the cluster exists, the
    * coordinator withdraws the plan, or the connection to the coordinator is lost.
    */
   #agreed: { readonly plan: Plan; readonly coordinator: string } | undefined;
@@ -42,9 +42,7 @@ export class Founder {
     this.#host = host;
   }
 
-  /**
-   * Whether this node's cluster is being re-formed. Until that ends, its member must not take part in Raft.
-   */
+  /** Whether this node's cluster is being re-formed. Meanwhile, this node must not take part in Raft. */
   get frozen(): boolean {
     return (this.#proposed?.plan.from ?? this.#agreed?.plan.from ?? null) !== null;
   }
@@ -64,8 +62,8 @@ export class Founder {
   }
 
   /**
-   * If the verdict is to form a cluster, proposes a plan for it, unless this node has already proposed the
-   * same plan. After any other verdict, withdraws the proposed plan.
+   * On a `form` verdict, proposes a plan, unless this node is backing off, has agreed to another plan, or has
+   * already proposed the same one. On any other verdict, withdraws this node's plan.
    */
   follow(verdict: Verdict): void {
     if (verdict.kind !== "form") return this.#withdraw();
@@ -86,8 +84,8 @@ export class Founder {
   }
 
   /**
-   * Repeats the request to the nodes that have not agreed, because their objection may no longer apply. To be
-   * called at regular intervals.
+   * Resends the plan to the nodes that have not agreed, because their objections may no longer apply. After
+   * the last reminder, withdraws the plan. To be called at regular intervals.
    */
   remind(): void {
     if (this.#pause > 0) this.#pause--;
@@ -129,7 +127,10 @@ export class Founder {
     if (this.#agreed?.coordinator === coordinator && this.agreedTo(clusterId)) this.#agreed = undefined;
   }
 
-  /** Handles the loss of the connection to a node: drops the plans that involve the node. */
+  /**
+   * Called when a peer disconnects. Drops the peer's plan, and withdraws this node's plan if it includes the
+   * peer.
+   */
   down(nodeId: string): void {
     if (this.#agreed?.coordinator === nodeId) this.#agreed = undefined;
     if (this.#proposed?.plan.members.some((member) => member.nodeId === nodeId) === true) this.#withdraw();

@@ -7,7 +7,7 @@ import type { MemberRecord } from "../state/commands.ts";
 import { ReplicatedState } from "../state/replicated_state.ts";
 
 /**
- * The fencing tokens of a new cluster start at this number times the current time in ms. They are therefore
+ * The fencing tokens of a new cluster start above `TOKENS_PER_MS` × the Unix time in ms. They are therefore
  * larger than all tokens of earlier clusters, unless an earlier cluster has granted more than 1,024 leases
  * per ms.
  */
@@ -15,8 +15,8 @@ const TOKENS_PER_MS = 1_024;
 
 /**
  * Returns the first snapshot of a cluster. A new cluster starts with an empty state. A re-formed cluster
- * starts with the result of applying the whole log of `former`, which is the coordinator's member in the old
- * cluster.
+ * starts with the state that results from the coordinator's whole log. `former`: the coordinator's
+ * `RaftMember` in the old cluster.
  */
 export function foundingSnapshot(
   { clusterId, members }: Plan,

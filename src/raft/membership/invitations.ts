@@ -1,6 +1,6 @@
 /**
- * Tells peers whether they are members: a welcome carries the state to start from, a retirement ends a
- * membership.
+ * Tells peers whether they are members. A `welcome` frame gives a new member its first snapshot. A `retire`
+ * frame tells a peer that it was removed.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError } from "../../lib/errors.ts";
@@ -27,7 +27,10 @@ export interface InvitationsContext {
 export class Invitations {
   readonly #holder: MemberHolder;
   readonly #context: InvitationsContext;
-  /** The latest welcome sent in each session. `as`: its cluster id and raftId. `at`: when it was sent. */
+  /**
+   * The latest `welcome` frame sent to each connected peer. `as`: the cluster id and the peer's raftId. `at`:
+   * when the frame was sent.
+   */
   readonly #welcomed = new WeakMap<Session, { readonly as: string; readonly at: number }>();
 
   constructor(holder: MemberHolder, context: InvitationsContext) {
@@ -62,13 +65,13 @@ export class Invitations {
     post.frame(session, { kind: "retire", clusterId, lineage, raftId, index: member.applied, again });
   }
 
-  /** Sends welcomes and retirements if there is no leader. With a leader, only the leader sends them. */
+  /** Sends `welcome` and `retire` frames while there is no leader. Normally the leader sends them. */
   tell(): void {
     const member = this.#holder.active;
     if (member === undefined || member.hasLeader) return;
     const { raftId: own, voters } = member, { clusterId, lineage } = member.state;
-    // While a voter is connected, learners send nothing. There may be hundreds of learners, and if all of
-    // them sent the whole state, the receiver would be overloaded.
+    // A learner leaves this task to the voters if any is connected, so that hundreds of learners do not all
+    // send the whole state to the same peer.
     const isVoterHere = voters.some((id) =>
       this.#context.peers.byRaftId(id)?.identity?.clusterId === clusterId
     );
@@ -104,7 +107,7 @@ export function readWelcome(
 
 /**
  * Returns the reason why a node leaves its cluster (`own`) on receiving a `retire` frame. `hadLeader`:
- * whether the node has had a leader since it started.
+ * whether the node has seen a leader since it started.
  */
 export function whyRetired(
   own: string,

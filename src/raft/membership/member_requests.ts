@@ -85,8 +85,8 @@ export class MemberRequests {
   /** Prepares the cluster for this node's shutdown. See `RaftNode.leave()`. */
   async leave(): Promise<void> {
     const { member, active } = this.#context.holder;
-    // A node without storage on disk asks to be removed. So does a node that is still joining, so that the
-    // leader does not make it a voter.
+    // A node without storage on disk asks to be removed. A node that is still joining asks too, to keep the
+    // leader from making it a voter.
     if (member?.storage.durable !== true) this.#context.askToLeave();
     if (active === undefined) return;
     const { raftId: own, storage: { durable } } = active;
@@ -101,7 +101,9 @@ export class MemberRequests {
     this.#waits.stop(reason);
   }
 
-  /** Returns this node's member. Throws `no-leader` if this node has no cluster or takes no part in Raft. */
+  /**
+   * Returns the active `RaftMember`. Throws `no-leader` if this node has no cluster or takes no part in Raft.
+   */
   #demandMember(what: string): RaftMember {
     const { active } = this.#context.holder;
     if (active !== undefined) return active;
@@ -141,8 +143,9 @@ export class MemberRequests {
   }
 
   /**
-   * Returns the raftId of `nodeId` if it is a connected voter. Without a nodeId, picks the voter with the
-   * longest log among the connected peers that are not leaving.
+   * Returns the raftId of `nodeId` if it is a connected voter. Without a nodeId, picks another connected
+   * voter that is not leaving. Only the leader knows the voters' progress; it picks the one with the longest
+   * log.
    */
   #successor(nodeId: string | undefined): RaftId | undefined {
     const { holder, peers, roster } = this.#context;

@@ -23,10 +23,7 @@ import { Invitations, readWelcome, whyRetired } from "./invitations.ts";
 import type { Retirement } from "./steward.ts";
 import { meetings, twinOf } from "./strangers.ts";
 
-/**
- * The interval at which a coordinator resends its plan to nodes that have not agreed, in calls of `beat()`
- * (member/pulse.ts).
- */
+/** How often a coordinator resends its plan: once per this many calls of `beat()`. */
 const REMIND_BEATS = 5;
 
 /** The callbacks that a node provides to `Membership`. */
@@ -36,7 +33,7 @@ export interface MembershipHost extends MemberHost {
   score(): number;
   /**
    * The minimum number of connected nodes required to re-form the cluster (see `Identity.nodesToReform`).
-   * `hadLeader`: whether `member` has had a leader since this node started.
+   * `hadLeader`: whether `member` has seen a leader since this node started.
    */
   nodesToReform(member: RaftMember, hadLeader: boolean): number;
   /** Called when this node has left its cluster, or can no longer take part in it. */
@@ -71,22 +68,24 @@ export class Membership implements MemberHolder {
   #storage: RaftStorage | undefined;
   #member: RaftMember | undefined;
   /**
-   * The reason why this node takes no part in Raft until it is started again, or until its disk works again.
-   * Undefined if it takes part.
+   * Why this node has stopped taking part in Raft, if it has. Only a restart or reopening the storage clears
+   * it.
    */
   #suspended: string | undefined;
   /** Whether this node was removed from its cluster while it was running. */
   #removed = false;
   /** Whether this node has asked the leader to remove it, because it is about to stop. */
   #leaving = false;
-  /** Whether this node has had a leader in this run. If so, it was a member of a cluster. */
+  /** Whether this node has seen a leader since it started. */
   #hadLeader = false;
   /** Why this node has no cluster. */
   #reason = "Raft has not started";
   /** The identity that was last sent to the peers, as JSON. */
   #announced = "";
   #beats = 0;
-  /** Peers in unrelated clusters for which a warning was already logged, with the id of their cluster. */
+  /**
+   * Cluster ids of the peers in unrelated clusters, by nodeId. Prevents logging the same error repeatedly.
+   */
   readonly #strangers = new Map<string, string>();
   /** Whether something may have changed since `look()` was last called. */
   #hasNews = true;
@@ -158,7 +157,7 @@ export class Membership implements MemberHolder {
     };
   }
 
-  /** Sends this node's identity over a new session. */
+  /** Sends this node's identity to a peer that has just connected. */
   introduce(session: Session): void {
     if (this.#storage !== undefined) {
       this.#context.post.frame(session, { kind: "identity", identity: this.identity() });
@@ -249,7 +248,7 @@ export class Membership implements MemberHolder {
     this.#invitations.retire(retirement);
   }
 
-  /** Stops taking part in Raft until the node is started again. */
+  /** Stops taking part in Raft until the node restarts or reopens its storage. */
   suspend(reason: string): void {
     if (this.#suspended !== undefined) return;
     this.#suspended = reason;
@@ -259,8 +258,8 @@ export class Membership implements MemberHolder {
   }
 
   /**
-   * Stops taking part in Raft because the storage threw `thrown`. After a failure of the disk, the storage is
-   * closed, so that the node can open it again. Its content can still be read.
+   * Stops taking part in Raft after a storage error. If the disk has failed, also closes the storage so that
+   * the node can reopen it. The closed storage still serves reads from memory.
    */
   storageFailed(thrown: unknown): void {
     const reason = `its storage failed: ${reasonOf(thrown)}`;
@@ -274,8 +273,7 @@ export class Membership implements MemberHolder {
   #welcomed(nodeId: string, frame: RaftFrame & { kind: "welcome" }): void {
     const storage = this.#storage;
     if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return;
-    // If this node was removed during this run, it joins a cluster only if it has agreed to the plan for that
-    // cluster.
+    // Until it restarts, a removed node joins only a cluster that it has agreed to form.
     if (this.#removed && !this.#founder.agreedTo(frame.clusterId)) return;
     if (storage.clusterId === frame.clusterId || this.#suspended !== undefined) return;
     let snapshot: Snapshot;
@@ -295,7 +293,7 @@ export class Membership implements MemberHolder {
     this.#context.logger.info("joined a cluster", { cluster: frame.clusterId, by: nodeId });
   }
 
-  /** Handles a retirement: a member says that this node's raftId is not a member any more. */
+  /** Handles a `retire` frame, which says that this node's raftId is not a member any more. */
   #retired(frame: RaftFrame & { kind: "retire" }): void {
     const { clusterId, lineage, raftId, index, again } = frame;
     const storage = this.#storage;
@@ -310,8 +308,8 @@ export class Membership implements MemberHolder {
     // The sender may be a deposed leader. If this node has applied as many entries as the sender and is still
     // a member, it ignores the `retire` frame.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
-    // Only a removal during this run prevents the node from joining again. A node that was removed in an
-    // earlier run has been restarted since, so it may join.
+    // A removed node must restart before it joins again. If this node has seen no leader since it started,
+    // the removal is assumed to predate that start, so no further restart is needed.
     this.#removed ||= this.#hadLeader && !again;
     this.#startOver(whyRetired(own, frame, this.#hadLeader));
   }
@@ -339,8 +337,8 @@ export class Membership implements MemberHolder {
   }
 
   /**
-   * Gives up this node's raftId if a peer has the same one, which happens when a disk was copied. Returns
-   * whether the raftId was given up.
+   * Handles a peer with the same raftId, which results from a copied disk. Returns true if this node gave
+   * way, by taking a new raftId or by suspending Raft.
    */
   #yieldsToTwin(): boolean {
     const { nodeId, peers } = this.#context, own = this.identity();

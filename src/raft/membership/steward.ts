@@ -14,7 +14,7 @@ import type { PresentWitness } from "../witness/shared_witness.ts";
 
 /** A learner may be promoted to voter when it is at most this many entries behind the commit index. */
 const CAUGHT_UP_ENTRIES = 256;
-/** A cluster has a witness only if exactly this many of its voters hold the state. */
+/** A witness is used only if the cluster has exactly this many other voters. */
 const WITNESSED_VOTERS = 2;
 
 /** Maximum number of leaving members that one configuration change removes. */
@@ -84,7 +84,8 @@ export function errandsOf(estate: Estate): Errands {
       else retire.push({ nodeId, raftId, again: true });
     } else if (isMember) welcome.push(nodeId);
     else if (inactive || leaving) continue;
-    // The peer was disconnected while it was joining, so its record was removed.
+    // The peer was disconnected while it was joining, so the leader has removed its raftId. It needs a new
+    // one.
     else if (estate.isRemoved(raftId)) retire.push({ nodeId, raftId, again: true });
     else newcomers.push([nodeId, node]);
   }
@@ -115,8 +116,8 @@ function recordsToWrite(
   const nodes = new Map<RaftId, PresentNode & { readonly nodeId: string }>();
   for (const [nodeId, node] of present) {
     const { raftId, inactive } = node.identity;
-    // If a disk was copied, two nodes may have the same raftId. The raftId then stays with the node that is
-    // named in the member's record.
+    // If a disk was copied, two nodes may have the same raftId. The node that the replicated state lists
+    // under that raftId keeps it.
     const isTaken = nodes.get(raftId)?.nodeId === records.get(raftId)?.nodeId && nodes.has(raftId);
     if (!inactive && !isTaken) nodes.set(raftId, { nodeId, ...node });
   }
@@ -142,8 +143,7 @@ function nodeRecord(node: PresentNode & { readonly nodeId: string }): MemberReco
 }
 
 /**
- * Every record needs an incarnation, which identifies a run of a node. A witness has no incarnation, so its
- * record has a fixed value.
+ * The `MemberRecord` of a witness. A witness has no incarnation (the id of a node's run), so zeros are used.
  */
 function witnessRecord({ nodeId, raftId, answers }: PresentWitness): MemberRecord {
   const incarnation = "0000000000000000", status = answers ? "up" : "down";
@@ -160,8 +160,8 @@ function nextChange(
   const dataVoters = [...voters].filter((id) => !isWitness(id));
   const witnesses = [...voters].filter(isWitness), dismissed = witnesses.map(remove);
   const candidates = [...learners].sort((a, b) => a - b).filter((id) => isReady(estate, id));
-  // Removes all leaving members together, because they stop after a few seconds. If some of them were still
-  // voters when they stop, the remaining nodes could have no quorum.
+  // Removes the leaving members in one change, because they wait only a few seconds before they shut down. If
+  // they shut down while still voters, the cluster could lose its quorum.
   const leavers = [...voters, ...learners].filter((id) => isLeaving(estate, id)).slice(0, LEAVERS_MAX);
   if (leavers.length > 0) {
     const staying = dataVoters.filter((id) => !leavers.includes(id));
@@ -170,7 +170,7 @@ function nextChange(
     return changeOf(...promoted.map(promote), ...removalOf(leavers, next, (id) => isConnected(estate, id)));
   }
   for (const [nodeId, { identity: { raftId } }] of newcomers) {
-    // The node's record must be in the log before the node becomes a member.
+    // Adds a node to the configuration only after its `set-member` command has been applied.
     if (records.get(raftId)?.nodeId !== nodeId) continue;
     const former = memberAt(estate, members, nodeId);
     if (former === undefined) return changeOf({ operation: "add-learner", id: raftId });
@@ -209,7 +209,7 @@ function nextChange(
 /**
  * The steps that remove `leavers` from a cluster with these voters. Disconnected voters are demoted to
  * learners if the connected ones would otherwise have no majority after the removal. Witnesses are removed
- * too, unless exactly two voters that hold the state are left.
+ * too, unless exactly two other voters remain.
  */
 export function removalOf(
   leavers: readonly RaftId[],
@@ -229,7 +229,8 @@ export function removalOf(
 
 /**
  * The learner that has been down for the longest time. The leader removes it to make room for a new node when
- * the member limit is reached. This happens if crashed nodes are repeatedly replaced under new nodeIds.
+ * the member limit is reached. A cluster can reach that limit if crashed nodes are repeatedly replaced under
+ * new nodeIds.
  */
 function longestAway(estate: Estate): RaftId | undefined {
   const away = (id: RaftId): number => estate.awayMs(estate.records.get(id)?.nodeId ?? "");
@@ -268,7 +269,7 @@ function isLeaving(estate: Estate, raftId: RaftId): boolean {
 function isReady(estate: Estate, raftId: RaftId): boolean {
   const node = nodeOf(estate, raftId);
   if (node === undefined || node.identity.inactive) return false;
-  // `matching` is 0 until the node has received its first welcome.
+  // The match index is 0 until the learner has acknowledged an append from this leader.
   const matching = estate.match(raftId);
   const isCaughtUp = matching > 0 && matching + CAUGHT_UP_ENTRIES >= estate.commit;
   return isCaughtUp && !node.draining && !node.identity.leaving;

@@ -8,11 +8,10 @@ export interface Meeting {
   readonly peerId: string;
   readonly clusterId: string;
   /**
-   * What this node's cluster does:
-   * - `stay`: nothing, because the other cluster gives way.
-   * - `dissolve`: it has no data, and this node is its only member. The node leaves it and joins the other
-   *   cluster.
-   * - `refuse`: it stops accepting writes but keeps its data, until an operator decides.
+   * What this node does:
+   * - `stay`: nothing, because its cluster takes precedence or the peer knows no leader.
+   * - `dissolve`: joins the other cluster. Applies if its own cluster has no data and no other member.
+   * - `refuse`: stops taking part in Raft but keeps its data, until an operator intervenes.
    */
   readonly own: "stay" | "dissolve" | "refuse";
   /**

@@ -50,10 +50,10 @@ export interface LogEnd {
  * - `message`: a Raft message that is too long for a datagram.
  * - `snapshot-taken`: the member `raftId` has received the snapshot at `index`. This does not mean that it
  *   could install the snapshot.
- * - `record-request`: calls a method of `Records` in a witness process. `record` is the answer. Its `content`
- *   is null if there is no record.
+ * - `record-request`: asks a witness process to create, swap or remove its stored voting state (`Records`).
+ * - `record`: the answer to a `record-request`. `content` is null if the witness has no such state.
  * - `part`: the next bytes of a frame that is too long to be sent at once. `total`: the length of that frame.
- * - `taken`: how many bytes of that frame have arrived.
+ * - `taken`: acknowledges parts. `bytes`: how much of the long frame has arrived.
  */
 export type RaftFrame =
   | { readonly kind: "identity"; readonly identity: Identity }
@@ -91,8 +91,8 @@ export type RaftFrame =
   | { readonly kind: "record"; readonly id: number; readonly content: string | null };
 
 /**
- * Maximum bytes of a frame. This is several times the largest state. It limits the memory that a peer can
- * make this node use.
+ * Maximum bytes of a frame. This is several times the maximum size of the replicated state. It bounds the
+ * memory that a peer can make this node use.
  */
 const FRAME_BYTES_MAX = 268_435_456;
 const ACTIONS = ["create", "swap", "remove"] as const;
@@ -153,7 +153,7 @@ function fieldsOf(frame: RaftFrame): unknown[] {
 /** Decodes a frame. Throws `malformed` if it is invalid. */
 export function decodeFrame(bytes: Uint8Array): RaftFrame {
   const kind = KINDS[bytes[0] ?? -1];
-  if (kind === undefined) throw new FlotillaError("malformed", `a Raft frame of kind ${shown(bytes[0])}`);
+  if (kind === undefined) throw new FlotillaError("malformed", `unknown Raft frame kind ${shown(bytes[0])}`);
   const fields = decodeCbor(bytes.subarray(1));
   switch (kind) {
     case "identity":

@@ -41,14 +41,14 @@ export interface Identity {
    */
   readonly inactive: boolean;
   /**
-   * Whether the node is about to stop and asks to be removed from the cluster, because its storage will be
-   * lost.
+   * Whether the node is shutting down and asks to be removed. It asks if it has no disk storage or is still
+   * joining.
    */
   readonly leaving: boolean;
   /**
-   * How many nodes must be connected before the cluster may be re-formed. With fewer, an absent node could
-   * have entries that no connected node has. This applies only if the witness will never vote for this node's
-   * log. The value is 0 if the node has a leader or may still get that vote.
+   * Normally 0. Above 0 if the node has no leader and can never get the witness's vote. The value is then the
+   * number of nodes that must be connected to re-form the cluster. With fewer, an absent node could have
+   * entries that all connected nodes lack.
    */
   readonly nodesToReform: number;
   readonly expects: Expectation;

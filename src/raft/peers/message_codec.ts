@@ -34,7 +34,10 @@ export function encodeMessage(message: Message): Bytes {
   return encode(MESSAGE, message);
 }
 
-/** Decodes a message, whose data are views of `bytes`. Throws `malformed` if `bytes` is invalid. */
+/**
+ * Decodes a message. Byte arrays in the result are views of `bytes`. Throws `malformed` if `bytes` is
+ * invalid.
+ */
 export function decodeMessage(bytes: Uint8Array): Message {
   return decode(MESSAGE, bytes, "a Raft message");
 }

@@ -82,7 +82,7 @@ export class PeerTable {
     return this.#peers.get(nodeId);
   }
 
-  /** Returns the connected peer that has announced this raftId. */
+  /** Returns the connected peer that has announced this raftId, unless that peer is inactive. */
   byRaftId(raftId: RaftId): RaftPeer | undefined {
     return this.#byRaftId.get(raftId);
   }

@@ -28,7 +28,7 @@ export class Post {
   readonly #port: number;
   readonly #peers: PeerTable;
   readonly #transfers: Transfers;
-  /** The members to which a snapshot is in flight, and the session that it was sent in. */
+  /** For each snapshot in flight, the link session that carries it, by the receiver's raftId. */
   readonly #snapshots = new Map<RaftId, Session>();
   /** For each member, the latest append that was too long for a datagram. */
   readonly #largeAppends = new Map<RaftId, LargeAppend>();
@@ -41,7 +41,7 @@ export class Post {
     this.#transfers = new Transfers(port);
   }
 
-  /** Sends a message of this node's member. The message may be lost. */
+  /** Sends a Raft message. Delivery is not guaranteed. */
   message(clusterId: string, message: Message, raw: Sender): void {
     const peer = this.#peers.byRaftId(message.to);
     if (peer === undefined) return this.#undeliverable(message, raw);
@@ -59,7 +59,10 @@ export class Post {
     if (session.send(STREAMS, this.#port, frame) !== "sent") this.#undeliverable(message, raw);
   }
 
-  /** Sends a frame. It arrives unless the session ends. */
+  /**
+   * Sends a frame, in parts if it is long. A long frame is dropped if another long frame of the same kind is
+   * still in flight to that peer. All other frames arrive unless the session ends.
+   */
   frame(session: Session, frame: RaftFrame): void {
     const bytes = encodeFrame(frame);
     if (bytes.byteLength > PART_BYTES) this.#transfers.send(session, frame.kind, bytes);
@@ -107,7 +110,7 @@ export class Post {
     raw?.reportSnapshot(raftId, true);
   }
 
-  /** Handles the end of a session. */
+  /** Called when a peer disconnects. Reports the peer as unreachable, and its snapshot in flight as lost. */
   down(session: Session, raw: Sender | undefined): void {
     this.#transfers.down(session);
     const raftId = this.#peers.down(session);
@@ -123,9 +126,9 @@ export class Post {
   }
 
   /**
-   * Whether an append must be queued because an earlier, large one is still in the link's queue. As a
-   * datagram it could overtake the large one. The follower would reject it, and the leader would send the
-   * large one again.
+   * Whether an append must use the streams lane because an earlier, large append on that lane is still
+   * unacknowledged. A datagram could overtake the large append. The follower would then reject the datagram,
+   * and the leader would resend the large append.
    */
   #mustQueue(session: Session, message: Message, raw: Sender): boolean {
     if (message.type !== "append") return false;

@@ -12,8 +12,8 @@ export interface Lease {
   readonly token: number;
   readonly ttlMs: number;
   /**
-   * Index of the entry that granted or last renewed the lease. 0 after the cluster was re-formed, because the
-   * indexes of its new log may start again at 1.
+   * Index of the entry that granted or last renewed the lease. 0 after the cluster was re-formed, because
+   * that entry is not in the new log.
    */
   readonly renewedAt: number;
 }

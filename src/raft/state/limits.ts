@@ -47,8 +47,8 @@ export const CLUSTER_ID_BYTES_MAX = 128;
 export const LINEAGE_MAX = 16;
 
 /**
- * Largest revision or token that a state may start with. Counters that start there will never exceed the safe
- * integers.
+ * Largest revision or token that a state may start with. This leaves ample room below
+ * `Number.MAX_SAFE_INTEGER`.
  */
 export const COUNTER_MAX: number = 2 ** 52;
 

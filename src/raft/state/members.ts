@@ -49,8 +49,8 @@ export class Members {
   }
 
   /**
-   * Adds or replaces a member's record. A removed member is not added again: a command that would add it was
-   * proposed before the removal.
+   * Adds or replaces a member's record. Refuses a raftId that was removed, so that a late command cannot add
+   * it again.
    */
   set(member: MemberRecord): "set" | "removed" | "full" {
     const { raftId } = member;

@@ -8,7 +8,7 @@ const BLOCK_KEYS_MAX = 512;
 export class OrderedKeys {
   #blocks: string[][] | undefined;
 
-  /** Adds a new key. */
+  /** Adds a key, which must not be present yet. */
   add(key: string): void {
     const blocks = this.#blocks;
     if (blocks === undefined) return;
@@ -34,8 +34,8 @@ export class OrderedKeys {
   }
 
   /**
-   * Returns the first `limit` keys after `after` that start with `prefix`. `all` must contain exactly the
-   * keys that were added and not deleted.
+   * Returns the first `limit` keys after `after` that start with `prefix`. `all`: the whole map, from which
+   * the first call builds the blocks.
    */
   page(all: ReadonlyMap<string, unknown>, prefix: string, after: string, limit: number): string[] {
     const blocks = this.#blocks ??= inBlocks([...all.keys()].sort());

@@ -1,6 +1,6 @@
 /**
  * The replicated state machine (paper, section 2). Every node applies the same entries in the same order and
- * ends with the same bytes. No entry makes it throw, whatever the entry contains.
+ * ends with the same bytes. Applying an entry never throws, whatever the entry contains.
  *
  * This folder is pure: it has no clock, randomness, I/O or waiting. It may import `src/lib`, and types of
  * `src/raft/core`.
@@ -31,13 +31,10 @@ export interface Applied {
   readonly envelope: Envelope | undefined;
   /**
    * The command's result. Undefined if there is no command, and for a repeated command whose result was
-   * forgotten. A result is forgotten when the caller has it, or when the caller's node has more than 4,096
-   * unanswered commands. In the second case, the node must report that the outcome is unknown.
+   * forgotten. sessions.ts explains when results are forgotten.
    */
   readonly result: Result | undefined;
-  /**
-   * True if the command was not executed now, because an earlier copy of it was or may have been executed.
-   */
+  /** True if the command was skipped as a duplicate or possible duplicate. */
   readonly repeated: boolean;
   readonly change: Change | undefined;
 }

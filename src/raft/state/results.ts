@@ -10,7 +10,7 @@ export type Result =
   | { readonly kind: "done"; readonly revision: number }
   /**
    * There was nothing to change: the key to delete does not exist; the lease is not held, has another token
-   * or was renewed in the meantime; or the member to set was removed.
+   * or was renewed in the meantime; or `set-member` names a removed member.
    */
   | { readonly kind: "not-found" }
   /** Compare-and-set failed. `revision` is that of the key's last change; 0 if the key does not exist. */

@@ -2,12 +2,11 @@
  * Sessions, which keep a retried command from being applied twice (thesis, 6.3). Each session remembers the
  * results that its node may still ask for.
  *
- * Commands with a sequence below the session's floor are never applied. The floor is the highest `doneBelow`
- * received so far: a command below it is a late copy, and its caller already has the answer. The floor is
- * also at least the highest sequence minus 4,095, which limits how many results are remembered. A node with
- * fewer than 4,096 unanswered commands never notices that limit. With more, it may get no result for a
- * command and cannot know whether the command was applied. Such a command is not answered with
- * `session-expired`, because the node would then retry the command in a new session and might apply it twice.
+ * Each session has a floor: the lowest sequence number that it still accepts. A command below the floor is
+ * skipped and gets no result, and results below the floor are forgotten. The floor rises in two cases:
+ * - A command's `doneBelow` says that the node no longer waits for earlier commands.
+ * - A result is 4,096 or more sequence numbers behind the newest one. This bounds the session's memory.
+ *   `Proposer` applies backpressure before a pending command falls that far behind.
  */
 import type { Result } from "./results.ts";
 import { ENDED_SESSIONS_MAX, RESULTS_MAX, RESULTS_PER_SESSION_MAX, SESSIONS_MAX } from "./limits.ts";
@@ -15,7 +14,7 @@ import { ENDED_SESSIONS_MAX, RESULTS_MAX, RESULTS_PER_SESSION_MAX, SESSIONS_MAX 
 export interface ProposerSession {
   readonly id: number;
   floor: number;
-  /** Results by sequence. None is below the floor. */
+  /** The remembered results by sequence number, from `floor` upwards. */
   readonly results: Map<number, Result>;
 }
 
@@ -25,7 +24,10 @@ export class Sessions {
    * on every node.
    */
   readonly #sessions: Map<number, ProposerSession> = new Map();
-  /** Ended sessions, oldest first. They must not be opened again, because their results are lost. */
+  /**
+   * Ended sessions, oldest first. They must not be opened again, because without their results a retried
+   * command would be applied twice.
+   */
   readonly #ended: Set<number> = new Set();
   #lastUsed: ProposerSession | undefined;
   #results = 0;

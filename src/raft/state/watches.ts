@@ -1,6 +1,7 @@
 /**
  * Keeps the latest changes of the map, for watchers. A watcher remembers the revision it has seen. When it is
- * woken, it asks for the changes since then; if these are no longer kept, it reads the whole map again.
+ * woken, it asks for the changes since then; if these are no longer kept, the watch ends with the error
+ * `compacted`.
  */
 import { Deque } from "../../lib/deque.ts";
 import { utf8Length } from "../../lib/utf8_length.ts";
@@ -14,7 +15,7 @@ export class WatchHub {
   #floor: number;
   #bytes = 0;
 
-  /** `revision` is the map's current revision. Changes up to that revision are not kept. */
+  /** `revision` is the map's current revision. The history starts with the next change. */
   constructor(revision: number) {
     this.#floor = revision;
   }
@@ -29,7 +30,7 @@ export class WatchHub {
    * `wake()`.
    */
   push(change: Change): void {
-    // After a gap in the revisions, the older changes are dropped, because watchers need every change.
+    // The history must have no gaps, so it starts over if a revision was skipped.
     if (change.revision !== this.revision + 1) this.restart(change.revision - 1);
     this.#changes.pushBack(change);
     this.#bytes += changeBytes(change);

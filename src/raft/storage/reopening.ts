@@ -1,7 +1,6 @@
 /**
  * Reopens the storage after a disk failure, such as a full disk. This has the same effect as a restart of the
- * node: everything that the node had confirmed is in the storage, and a change that was only half written is
- * not.
+ * node: all acknowledged writes are kept, and a half-written change is discarded.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";

@@ -1,7 +1,7 @@
 /**
- * Opens a member's storage on disk: an SQLite file, through `node:sqlite`, which Deno, Bun and Node have
- * built in. Only one process at a time can open the file. The file must never be restored from a backup,
- * because the member could then vote twice in a term.
+ * Opens a member's storage on disk: an SQLite file, accessed with the built-in `node:sqlite` of Deno, Bun or
+ * Node. Only one process at a time can open the file. The file must never be restored from a backup, because
+ * the member could then vote twice in a term.
  */
 import { basename, dirname } from "node:path";
 import type { DatabaseSync } from "node:sqlite";
@@ -23,9 +23,9 @@ export type SqliteOptions =
     readonly random: Random;
     readonly logger: Logger;
     /**
-     * Whether the disk has failed before. If so, opening the storage rewrites everything that a failed sync
-     * may have lost. Opening throws `storage-failed` if the file is missing, or if the disk has no room for
-     * `ROOM_BYTES_MIN` bytes. Default false.
+     * Whether the storage is being reopened after a disk failure. If so, opening rewrites everything that a
+     * failed sync may have lost. Opening throws `storage-failed` if the file is missing, or if the disk has
+     * no room for `ROOM_BYTES_MIN` bytes. Default false.
      */
     readonly hasFailed?: boolean;
   }

@@ -59,8 +59,8 @@ export function preparedPath(folder: string, name: string): string {
 }
 
 /**
- * Creates a folder and its missing parents, one by one. The option `recursive` is not used, because with it
- * Node never returns if the folder is in `/proc`.
+ * Creates a folder and its missing parents, one by one. Avoids the `recursive` option of `mkdirSync()`, which
+ * hangs on Node for a path under `/proc`.
  */
 function makeFolder(folder: string): void {
   if (existsSync(folder)) return;
@@ -93,8 +93,9 @@ export function demandNoOrphan(path: string): void {
 }
 
 /**
- * Throws `storage-failed` if the database `path` is missing. If its disk is not mounted, a new database would be
- * created on another disk. If that happened on all nodes, they would form a new cluster without the old state.
+ * Throws `storage-failed` if the database `path` is missing. The cause may be an unmounted disk, and SQLite
+ * would then create an empty database. If all nodes did that, they would form a new cluster without the old
+ * state.
  */
 export function demandDatabase(path: string): void {
   if (sizeOf(path) > 0) return;
@@ -128,7 +129,7 @@ export function demandRoom(path: string, bytes: number): void {
   }
 }
 
-/** Returns the path for the copy of the database `path` that is kept when its member leaves `clusterId`. */
+/** When a node leaves `clusterId`, it keeps a copy of its database. Returns the path of that copy. */
 export function asidePath(path: string, clusterId: string): string {
   const stem = path.endsWith(ENDING) ? path.slice(0, -ENDING.length) : path;
   return `${stem}~${clusterId}.old${ENDING}`;
@@ -161,7 +162,7 @@ function syncFolder(folder: string): void {
     }
   } catch {
     // A failed sync is harmless. At worst, a power failure loses a new file on which nothing depends yet, or
-    // the new name of a copy.
+    // undoes the rename in `writeWhole()`.
   }
 }
 

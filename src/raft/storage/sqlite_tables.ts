@@ -62,8 +62,8 @@ function createTables(db: DatabaseSync): void {
 }
 
 /**
- * Reads the member and the nodeId of its owner. Must be called in a transaction. Throws `malformed` if the
- * rows are invalid or inconsistent.
+ * Reads the stored Raft data and the nodeId of the node that owns the database. Must be called in a
+ * transaction. Throws `malformed` if the rows are invalid or inconsistent.
  */
 export function readMember(db: DatabaseSync): { nodeId: string; member: StoredMember } {
   const row = db.prepare("SELECT * FROM member WHERE id = 1").get() ?? {};

@@ -19,9 +19,9 @@ import {
 export type Writable = Pick<Ready, "hardState" | "entries" | "snapshot" | "mustSync">;
 
 /**
- * All methods are synchronous. If the storage is durable, a change is durable when its method returns. After
- * an error, the readable content is unchanged. Changes throw `invalid-option` if they contradict the log, and
- * `not-running` after `close()`.
+ * All methods are synchronous. If the storage is durable, a change is on disk when its method returns, except
+ * for a `write()` without `mustSync`. After an error, the readable content is unchanged. Changes throw
+ * `invalid-option` if they contradict the log, and `not-running` after `close()`.
  *
  * They throw `storage-failed` if the disk fails. Then the content of the disk is unknown, and all later
  * changes throw too. The member must stop without sending any message that depends on the change.
@@ -47,8 +47,8 @@ export interface RaftStorage extends Storage {
    */
   begin(clusterId: string, snapshot: Snapshot | undefined): void;
   /**
-   * Forgets the cluster, deletes the log and generates a new raftId, so that no vote is cast twice. The
-   * change is atomic and durable.
+   * Deletes the cluster id, the log and the vote. Also generates a new raftId, because a member that has
+   * forgotten its vote could vote twice in a term. The change is atomic and durable.
    */
   reset(): void;
   /**

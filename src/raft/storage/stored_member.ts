@@ -28,7 +28,7 @@ export function drawRaftId(random: Random): RaftId {
   return getUint48(random.bytes(6), 0) + 1;
 }
 
-/** Returns a member of `clusterId` whose only content is `snapshot`. */
+/** Returns the initial content of a storage: `snapshot`, if given, and no entries. */
 export function memberWith(
   raftId: RaftId,
   clusterId: string | undefined,
@@ -62,7 +62,10 @@ export function faultOf(member: StoredMember): string | undefined {
     : snapshotFault(snapshot) ?? placeFault(snapshot, member);
 }
 
-/** Explains why `entries` cannot start at `index`, after an entry that has `term`; undefined if they can. */
+/**
+ * Checks that `entries` have consecutive indexes from `index`, and that their terms never decrease. `term`:
+ * the term of the preceding entry. Returns the problem, if any.
+ */
 export function runFault(entries: readonly Entry[], index: number, term: number): string | undefined {
   let next = index, lowest = Math.max(1, term);
   for (const entry of entries) {

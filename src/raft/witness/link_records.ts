@@ -1,4 +1,4 @@
-/** Access to the records of a witness process, over the links. */
+/** Reads and writes witness records by sending requests to the witness process that stores them. */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import type { RaftId } from "../core/types.ts";
@@ -55,7 +55,7 @@ export class LinkRecords implements Records {
     await this.#ask({ action: "remove", clusterId, raftId, expected: "", next: "" });
   }
 
-  /** Resolves the request `id` with its answer. Ignores answers that do not come from the witness. */
+  /** Resolves the pending request that has this `id`. Ignores answers that do not come from the witness. */
   answered(from: string, { id, content }: RaftFrame & { kind: "record" }): void {
     if (from === this.#context.witness) this.#take(id)?.resolve(content);
   }

@@ -1,6 +1,6 @@
 /**
- * Applies this node's messages for one witness to the witness's record, and returns the witness's replies.
- * The other node does the same, so each change of the record is a compare-and-set.
+ * Runs a witness's voting logic on this node: applies each Raft message to the witness's stored state (its
+ * record) and reports the replies. The other node writes the same record, so each write is a compare-and-set.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Message, RaftId } from "../core/types.ts";
@@ -13,10 +13,10 @@ import { answerAll, type WitnessRecord } from "./witness.ts";
 const MESSAGES_MAX = 512;
 /**
  * Maximum number of attempts to update the record. An attempt fails if the other node changed the record, or
- * if the store's answer was lost.
+ * if a request to the store failed.
  */
 const ATTEMPTS_MAX = 6;
-/** Pause after an answer was lost, in ms. */
+/** The delay before retrying a failed request to the store, in ms. */
 const RETRY_MS = 50;
 /** The witness counts as unreachable after this many ms without a response from its store. */
 const UNREACHABLE_MS = 3_000;
@@ -57,12 +57,15 @@ export class RecordedVoter {
     this.#context = context;
   }
 
-  /** Whether the record is missing or may lack its latest changes. If so, this witness never votes again. */
+  /**
+   * Whether the witness's stored record is missing, invalid or possibly stale. If so, this witness never
+   * votes again.
+   */
   get isLost(): boolean {
     return this.#isLost;
   }
 
-  /** Whether the store has answered recently. */
+  /** Whether the store has recently returned a valid record. Always false once the record is lost. */
   get answers(): boolean {
     return !this.#isLost && this.#context.clock.now() - this.#answeredAt < UNREACHABLE_MS;
   }
@@ -120,7 +123,7 @@ export class RecordedVoter {
         if (found === wanted) return replies;
       } catch {
         if (this.#closed) break;
-        // The change may have happened, so the next attempt reads the record first.
+        // A failed request may still have changed the record, so the next attempt reads the record first.
         this.#known = undefined;
         await new Promise<void>((resolve) => void (this.#pause = clock.timer(RETRY_MS, resolve)));
       }

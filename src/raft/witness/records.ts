@@ -2,8 +2,9 @@
 import type { RaftId } from "../core/types.ts";
 
 /**
- * Both nodes change the record. Each call is atomic. If a call rejects, the change may or may not have
- * happened: read the record to find out.
+ * Stores each witness's record: its term, vote and last acknowledged log position. Both nodes of the cluster
+ * write to the same record. Each call is atomic. If a call rejects, the change may or may not have happened:
+ * read the record to find out.
  */
 export interface Records {
   /**
@@ -12,9 +13,9 @@ export interface Records {
    */
   create(clusterId: string, raftId: RaftId, content: string): Promise<boolean>;
   /**
-   * Replaces `expected` with `next` if the record contains `expected`. Resolves to the content after the
-   * call; undefined if there is no record, or if the store has restarted since the record was created and may
-   * have lost its latest changes.
+   * Compare-and-set: stores `next` if the record equals `expected`. Resolves to the content after the call;
+   * undefined if there is no record, or if the store has restarted since the record was created and may have
+   * lost its latest changes.
    */
   swap(clusterId: string, raftId: RaftId, expected: string, next: string): Promise<string | undefined>;
   /** Reads a record. Resolves to its content, or to undefined in the same cases as `swap()`. */

@@ -18,9 +18,8 @@ const RECONNECT_MS_MAX = 2_000;
 const NAME_BYTES = 16;
 
 /**
- * Each record starts with the `run_id` that Redis had when the record was created. A record with another
- * `run_id` may lack its latest changes, because Redis writes to its disk late or never, and replicas lag
- * behind. Such a record counts as lost.
+ * Each record starts with the `run_id` that Redis had when the record was created. If Redis now has another
+ * `run_id`, it has restarted or failed over, and may have lost recent writes. The record then counts as lost.
  */
 const RUN = `
 local run = string.match(redis.call('INFO', 'server'), 'run_id:(%w+)')
@@ -52,7 +51,7 @@ export class RedisRecords implements Records {
   readonly #nameKey: Promise<CryptoKey>;
   #client: Client | undefined;
   #opening: Promise<void> | undefined;
-  /** Whether a failure was logged since the last success. If so, further failures are not logged. */
+  /** Whether a failure was logged since the client last connected. If so, further failures are not logged. */
   #hasComplained = false;
   #closed = false;
 

@@ -1,12 +1,12 @@
 /**
- * The witness of a two-node cluster (witness.ts). It is a record that both nodes can reach: in Redis or at a
- * witness process. Each node sends its own member's messages to the record and hands the replies to its own
- * core.
+ * The witness of a two-node cluster (witness.ts). Its state is a record that both nodes can reach, in Redis
+ * or in a witness process. To send the witness a Raft message, a node applies the message to that record and
+ * passes the replies to its own Raft core.
  *
- * The leader creates the record of a new raftId before it proposes to let that raftId vote. A record is never
- * created a second time, because the new one would not contain the earlier votes. If a record is missing, or
- * its store may have lost changes, the witness with that raftId stops voting. Only a leader that both nodes
- * have elected can then replace it with a witness that has a new raftId.
+ * The leader creates a new witness's record before it proposes to add the witness as a voter. A record is
+ * never created a second time, because the new one would not contain the earlier votes. If a record is
+ * missing, or its store may have lost changes, the witness with that raftId stops voting. Only a leader that
+ * both nodes have elected can then replace it with a witness that has a new raftId.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
@@ -27,7 +27,7 @@ import { freshRecord, isBeyond } from "./witness.ts";
 const GRACE_MS = 100;
 /** Time between two attempts to create a record, in ms. */
 const CREATE_AGAIN_MS = 1_000;
-/** A witness votes only in clusters with this many voters that hold the state. */
+/** A cluster gets a witness only if it has exactly this many other voters. */
 const DATA_VOTERS = 2;
 
 /** The current or prospective witness of a two-node cluster. */
@@ -97,9 +97,10 @@ export class SharedWitness {
 
   /**
    * The minimum number of connected nodes required to re-form the cluster (see `Identity.nodesToReform`).
-   * `hadLeader`: whether `member` has had a leader in this run.
+   * Returns 0 if this node has a leader, may still get the witness's vote, or must wait for an operator.
+   * `hadLeader`: whether `member` has known a leader since this node started.
    *
-   * A node that starts with an old disk cannot know whether a third node has joined in the meantime. The
+   * A node that restarts with outdated data cannot know whether a third node has joined in the meantime. The
    * witness's record shows whether one has. If that record is lost, an operator must decide.
    */
   nodesToReform(member: RaftMember, hadLeader: boolean): number {
@@ -116,8 +117,9 @@ export class SharedWitness {
   }
 
   /**
-   * Records that an operator has removed the witness `raftId` and so confirmed that no absent node has newer
-   * entries. This has an effect only while the witness does not vote for this node.
+   * Notes that an operator has removed the witness `raftId`. By doing so, the operator confirms that no
+   * absent node has newer log entries. Two nodes may then re-form the cluster if this node cannot get the
+   * witness's vote.
    */
   giveUp(raftId: RaftId): void {
     this.#givenUp = raftId;
@@ -134,8 +136,8 @@ export class SharedWitness {
   }
 
   /**
-   * Returns the witness that the leader's cluster should have now. Creates a record if a new witness is
-   * needed.
+   * Returns the current witness, or a new one that is ready to be added. If there is neither, returns
+   * undefined and, in a two-node cluster, starts creating a new witness's record.
    */
   present(member: RaftMember): PresentWitness | undefined {
     const nodeId = this.#nodeId, { state } = member, { clusterId } = state;
@@ -194,8 +196,8 @@ export class SharedWitness {
   }
 
   /**
-   * Delivers an acknowledgement after a delay, so that the other node can acknowledge first. An entry that
-   * only the leader and the witness have acknowledged would be lost together with the leader.
+   * Delays the witness's acknowledgement, so that the follower can acknowledge first. The witness stores no
+   * entries, so an entry that is committed without the follower may exist only on the leader.
    */
   #later(deliver: () => unknown): void {
     const timer = this.#context.clock.timer(GRACE_MS, () => {
@@ -207,10 +209,10 @@ export class SharedWitness {
   }
 
   /**
-   * Removes records that are no longer needed: lost ones, and those of a cluster from which this one was
-   * re-formed. Without the record of its witness, a leader of the old cluster cannot continue. The record of
-   * a replaced witness stays. If a node was disconnected during the replacement, it learns from that record
-   * that the cluster has continued without it.
+   * Deletes the records of former witnesses in two cases: the record counts as lost, or the cluster has been
+   * re-formed. In the second case, the deletion denies the old cluster's leader its quorum. All other records
+   * stay, because a node that missed the replacement of its witness needs the old record to learn that its
+   * log is behind.
    */
   #tidy(member: RaftMember): void {
     for (const voter of this.#voters.values()) {
@@ -244,7 +246,7 @@ export class SharedWitness {
   }
 }
 
-/** Whether the raftId is or was a member. It must not become one again. */
+/** Whether `raftId` belongs to a current or removed member. Such a raftId must not be reused. */
 function wasMember({ members, state }: RaftMember, raftId: RaftId): boolean {
   return members.includes(raftId) || state.isRemoved(raftId);
 }

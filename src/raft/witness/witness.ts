@@ -1,10 +1,11 @@
 /**
- * The votes of a witness: a third voter for two nodes. The two nodes hold the state, and the witness does
- * not. This file is pure. From the witness's record and a message it computes the next record and the
- * replies. The caller must make the record durable before it sends the replies (paper, 5.1 and figure 2), and
- * must handle one batch of messages at a time.
+ * The voting logic of a witness, which is the third voter of a two-node cluster. The two nodes hold the
+ * state, and the witness does not. This file is pure. From the witness's record and a message it computes the
+ * next record and the replies. The caller must make the record durable before it sends the replies (paper,
+ * 5.1 and figure 2), and must handle one batch of messages at a time.
  *
- * "Paper" and "thesis" are those of core/types.ts. The idea is from Pâris, "Voting with Witnesses", 1986.
+ * See core/types.ts for the references "paper" and "thesis". The idea is from Pâris, "Voting with Witnesses",
+ * 1986.
  *
  * Why this is safe: a witness behaves like a follower F that never campaigns, whose log ends where the record
  * says, and that catches up at once.
@@ -39,15 +40,15 @@
  *
  * Heartbeats change the record only if their term is higher. They also confirm reads (thesis, 6.4): a
  * response in term T shows that the witness had not voted in a later term. The witness has no clock. It
- * therefore cannot support leases of leaders (thesis, 6.4.1: `leaseTicks` must be 0), and it does not refuse
- * votes because a leader is alive (4.2.3). So a node that is cut off from a living leader can take over once,
- * if its log is complete. After the new leader's first entry, the old leader's log is incomplete, and it
- * cannot win the vote back.
+ * therefore cannot support leader leases (thesis, 6.4.1: `leaseTicks` must be 0), and it grants votes even
+ * while the current leader is alive (unlike 4.2.3). So a node that is cut off from a living leader can take
+ * over once, if its log is complete. After the new leader's first entry, the old leader's log is incomplete,
+ * and it cannot win the vote back.
  *
- * What a witness cannot do: an entry that is committed with its acknowledgement may be on a single node.
- * While that node is away, the other node must wait. If that node has lost its log for good, the witness will
- * vote for no remaining log, and the nodes must re-form the cluster without the entry
- * (membership/formation.ts). They may do so only if no other node can have the entry:
+ * Limitation: an entry that is committed with the witness's acknowledgement may exist on only one node. While
+ * that node is away, the other node must wait. If that node has lost its log for good, the witness will vote
+ * for no remaining log, and the nodes must re-form the cluster without the entry (membership/formation.ts).
+ * They may do so only if no other node can have the entry:
  *
  * - *The node that had it* must be connected under a new raftId, which proves that its old log is gone.
  * - *A third node* may have joined while the remaining node was away. This is why the record contains
@@ -78,7 +79,9 @@ export interface WitnessRecord {
    */
   readonly lastTerm: number;
   readonly lastIndex: number;
-  /** How many nodes hold the state: the highest count reported with any change of this record. */
+  /**
+   * The highest number of data nodes (members other than witnesses) that any writer of this record knew of.
+   */
   readonly dataNodes: number;
 }
 
@@ -195,8 +198,8 @@ function inTerm(record: WitnessRecord, term: number): WitnessRecord {
 }
 
 /**
- * Whether the witness has acknowledged an entry that may be missing from a log whose last entry has `term`
- * and `index`. Such a log gets no vote.
+ * Whether the witness has acknowledged a log position later than (`term`, `index`). A candidate whose log
+ * ends at (`term`, `index`) is then denied the vote.
  */
 export function isBeyond({ lastTerm, lastIndex }: WitnessRecord, term: number, index: number): boolean {
   return lastTerm > term || (lastTerm === term && lastIndex > index);

@@ -1,6 +1,6 @@
 /**
- * A witness process. It stores the record that gives two other nodes their third vote (shared_witness.ts). It
- * is not a member of the cluster itself, and uses this class in place of `RaftNode`.
+ * A witness process. It stores the state of a two-node cluster's third voter (shared_witness.ts). It is not a
+ * member of the cluster itself, and uses this class in place of `RaftNode`.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
@@ -37,14 +37,16 @@ export class WitnessNode implements LinkService, RaftPart {
   readonly nodeId: string;
   readonly events: Emitter<RaftEvents>;
   readonly isLeader = false;
-  /** A witness does not know the leader, because it does not hold the state. */
+  /** Always null: a witness process only stores records and does not track the leader. */
   readonly leaderId = null;
   readonly term = 0;
   knowledge: NodeKnowledge = NO_KNOWLEDGE;
   readonly #context: WitnessNodeContext;
   #table: RecordTable | undefined;
   readonly #reopening: Reopening<RecordTable>;
-  /** Sessions with misconfigured nodes for which an error was already logged. */
+  /**
+   * The sessions of peers that treat this witness as an ordinary node. The error is logged once per session.
+   */
   readonly #mistaken = new WeakSet<Session>();
   #stopped = false;
 
@@ -115,7 +117,8 @@ export class WitnessNode implements LinkService, RaftPart {
       const content = answerOf(this.#table, frame);
       session.send(CONTROL, RAFT_PORT, encodeFrame({ kind: "record", id: frame.id, content }));
     } catch (thrown) {
-      // The change may or may not be on disk. The table is closed, so that no answer depends on this change.
+      // The change may or may not be on disk. Closes the table, because its copy in memory may now differ
+      // from the disk.
       this.#table.close();
       this.#table = undefined;
       const reason = `its storage failed: ${reasonOf(thrown)}`;

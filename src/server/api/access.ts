@@ -8,9 +8,9 @@ import type { HttpContext } from "../upgrade.ts";
 export type AccessCheck = (c: HttpContext) => Promise<Response | undefined>;
 
 /**
- * If the API has tokens, each request needs one that allows it (`Authorization: Bearer`, RFC 6750). If it
- * has none, the option `dev` decides: with `dev`, the API refuses only requests that web pages send; without
- * `dev`, it refuses all requests.
+ * If tokens are configured, each request needs a bearer token (RFC 6750) with sufficient rights. Without
+ * tokens, the API refuses all requests unless `dev` is set. With `dev`, it accepts requests that have a
+ * loopback `Host` and no `Origin` header.
  */
 export function accessCheck(
   serving: Pick<Serving, "countRejection" | "dev">,

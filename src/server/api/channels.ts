@@ -26,8 +26,8 @@ export async function getChannel(c: HttpContext, cluster: ServedCluster): Promis
 }
 
 /**
- * `GET /api/channels?prefix=&limit=&after=`: a page of the channels with subscribers, by name. To get the next
- * page, pass `next` as the parameter `after`. On the last page, `next` is null.
+ * `GET /api/channels?prefix=&limit=&after=`: one page of the channels that have subscribers, sorted by name.
+ * To get the next page, pass `next` as the parameter `after`. On the last page, `next` is null.
  */
 export async function listChannels(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const asked = c.req.query("limit") ?? String(PAGE_CHANNELS_DEFAULT);

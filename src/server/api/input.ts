@@ -142,7 +142,7 @@ export function requireConnectionId(value: unknown): string {
   throw new FlotillaError("malformed", `a connectionId must be ${CONNECTION_ID_RULE}, not ${shown(value)}`);
 }
 
-/** Reads the list `connectionIds`, without duplicates. @throws FlotillaError `malformed` */
+/** Validates `connectionIds` and removes duplicates. @throws FlotillaError `malformed` */
 export function connectionIdsOf({ connectionIds }: Readonly<Record<string, unknown>>): string[] {
   if (!Array.isArray(connectionIds)) {
     throw new FlotillaError("malformed", `connectionIds must be a list, not ${shown(connectionIds)}`);

@@ -33,7 +33,7 @@ export async function postMessage(c: HttpContext, cluster: MessagesCluster): Pro
  */
 export async function postMessages(c: HttpContext, cluster: MessagesCluster): Promise<Response> {
   const { messageBytesMax, clock } = cluster.serving;
-  // Accepts a body that is twice as long as the longest message. This is enough for base64, which adds a
+  // Allows twice the maximum message size, plus room for the ids. This is enough for base64, which adds a
   // third to the length. A text with many JSON escapes may need more, but it can be sent as base64.
   const body = await readBody(c.req.raw, 2 * messageBytesMax + CONNECTION_IDS_BYTES_MAX, clock);
   if (body instanceof Response) return body;
@@ -65,7 +65,7 @@ export async function messageOf(
   return body instanceof Response || !isText(c.req.header("content-type") ?? "") ? body : textOf(body);
 }
 
-/** Reads the message from `text` or `base64`. */
+/** Reads the message from the `text` or `base64` field of a JSON body. */
 function dataOf({ text, base64 }: Readonly<Record<string, unknown>>): string | Bytes {
   if ((text === undefined) === (base64 === undefined)) {
     throw new FlotillaError("malformed", "the message must be given as either text or base64");

@@ -103,7 +103,7 @@ async function leave(
   }
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
   clock.timer(0, () => {
-    // An application in JavaScript may pass a `start` that throws at once or returns no promise.
+    // `start` may be the application's `shutdown` option, which may throw synchronously or return no promise.
     Promise.resolve({ force }).then(start)
       .catch((thrown) => logger.error(`the request ${c.req.path} failed`, describeThrown(thrown)));
   });

@@ -21,7 +21,10 @@ const URL_CHARACTERS_MAX = 8_192;
 
 type StreamsCluster = Pick<ServedCluster, "deliverStream" | "deliverStreams" | "serving">;
 
-/** `PUT /api/streams/:id`: sends the body, of any length, as a stream. The status depends on the outcome. */
+/**
+ * `PUT /api/streams/:id`: sends the body, of any length, as a stream. The delivery outcome determines the
+ * HTTP status.
+ */
 export async function putStream(c: HttpContext, cluster: StreamsCluster): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("id"));
   const result = await cluster.deliverStream(connectionId, bodyOf(c), optionsOf(c));
@@ -29,8 +32,8 @@ export async function putStream(c: HttpContext, cluster: StreamsCluster): Promis
 }
 
 /**
- * `PUT /api/streams`: sends the body as a stream to many connections. The status is 200 for all outcomes; the
- * body contains them.
+ * `PUT /api/streams`: sends the body as a stream to many connections. The response has the status 200 even if
+ * deliveries fail, and lists the outcome for each connection.
  *
  * The query names the connections: `?ids=a,b`, or `?ids=a&ids=b` if ids contain commas. Thousands of ids do not
  * fit into a URL. They can be sent in the body instead: if the query has no `ids`, the first line of the body

@@ -137,9 +137,8 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
 }
 
 /**
- * One route for each number of segments, with and without a slash at the end. The parameters of such a route
- * are the segments of the path as the client has sent them. `Request.url` does not show these, because Bun
- * normalizes it.
+ * One route for each number of segments, with and without a slash at the end. The route parameters reveal the
+ * path segments that the client really sent. `Request.url` does not, because Bun normalizes the URL.
  */
 const PATTERNS: readonly string[] = Array.from({ length: SEGMENTS_MAX + 1 }, (_, count) => {
   const path = Array.from({ length: count }, (_, index) => `/:s${index}`).join("");

@@ -21,7 +21,7 @@ export interface BunWebSocket {
   readonly readyState: number;
   getBufferedAmount(): number;
   send(data: string | Uint8Array<ArrayBuffer>): number;
-  /** Calls `callback`, and sends everything that it gives to `send()` in one system call. */
+  /** Calls `callback`, and combines all of its `send()` calls into one system call. */
   cork(callback: () => void): unknown;
   close(code: number, reason: string): void;
   terminate(): void;
@@ -105,8 +105,9 @@ function socketOf(ws: BunWebSocket): ServerSocket | undefined {
 }
 
 /**
- * Returns the option `websocket` for `Bun.serve`, so that clients can connect to the routes of a node. Events of
- * all other sockets go to the handlers in `own`, and its other properties, such as `maxPayloadLength`, are kept.
+ * Returns the option `websocket` for `Bun.serve`, so that clients can connect to the routes of a node. Events
+ * of all other sockets go to the handlers in `own`. The other properties of `own`, such as
+ * `maxPayloadLength`, are kept.
  *
  * @example
  * ```ts
@@ -142,7 +143,7 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
   };
 }
 
-/** Returns whether the socket belongs to the cluster. */
+/** Records a ping or pong from the client. Returns false if the socket belongs to the application. */
 function heard(ws: BunWebSocket): boolean {
   const socket = socketOf(ws);
   socket?.arrived(1, 0);
@@ -156,9 +157,9 @@ const corks = new Corks(queueMicrotask);
  * Adapts a Bun WebSocket for `ServerSocket`. This is a class because closures would need more memory for each
  * socket.
  *
- * Bun makes a system call for each message. So if a socket gets several messages in one turn of the event loop,
- * this class holds back the second one and all later ones, and sends them together at the end of the turn. After
- * such a turn, it also holds back the first message of the next turn.
+ * Bun makes a system call for each message. To save calls, this class sends only the first message of an
+ * event loop turn immediately, and sends the rest as one batch at the end of the turn. After a batch of two
+ * or more messages, the first message of the next turn is batched too.
  */
 class BunSocket implements RawSocket {
   owner: ServerSocket | undefined = undefined;
@@ -189,8 +190,8 @@ class BunSocket implements RawSocket {
     }
     this.#held ??= [];
     if (this.#held.push(data) === 1 && this.owner !== undefined) corks.add(this.owner);
-    // Each UTF-16 unit of a text takes at most three bytes. Counting too many bytes until the end of the turn does
-    // no harm: the outbox then reports the outcomes a little later.
+    // An upper bound: a UTF-16 unit takes at most three bytes in UTF-8. The overestimate lasts only until the
+    // end of the turn, so at worst a message is reported as delivered slightly later.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
     return true;
   }

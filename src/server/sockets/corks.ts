@@ -11,7 +11,7 @@ export class Corks {
   #isEnding = false;
   readonly #atEnd: (end: () => void) => void;
 
-  /** `atEnd` calls a function at the end of the current turn. */
+  /** `atEnd` schedules a callback for the end of the current turn, as `process.nextTick` does. */
   constructor(atEnd: (end: () => void) => void) {
     this.#atEnd = atEnd;
   }

@@ -32,8 +32,8 @@ export function findRoom(): Room {
 }
 
 /**
- * Returns how many more descriptors this process can open, or Infinity if that is unknown. Only Linux shows
- * the limit, and Deno allows reading it only with `--allow-all`.
+ * Returns how many more descriptors this process can open, or Infinity if that is unknown. The limit is read
+ * from `/proc`, which requires Linux and, on Deno, `--allow-all`.
  */
 function freeDescriptors(): number {
   if ("Deno" in globalThis && !mayReadAnything()) return Infinity;

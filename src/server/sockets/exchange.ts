@@ -45,8 +45,8 @@ const KEY = /^[A-Za-z0-9+/]{22}==$/;
  * Runs the request handler for one request, on every runtime. If the handler throws, the answer has the
  * status 500.
  *
- * This function only records that the handler wants an upgrade. The adapter carries it out after the handler
- * has returned, so middleware that runs after the route can still refuse it. The middleware sees an ordinary
+ * If the handler asks for an upgrade, the adapter performs it only after the handler has returned. So
+ * middleware that runs after the route can still refuse the upgrade. The middleware sees an ordinary
  * response, because most runtimes cannot construct one with the status 101.
  *
  * `path` is the path exactly as the client has sent it. It is undefined if the runtime has changed the path in
@@ -136,8 +136,8 @@ function connectionInfo({ address, port }: RemoteAddress): object {
 const sent = new WeakSet<Response>();
 
 /**
- * Returns `response` if it can be sent, and throws otherwise. The runtimes would notice too late that it
- * cannot be sent, and each would answer differently, or not at all.
+ * Returns `response` if it can be sent, and throws otherwise. Without this check, an unusable response would
+ * fail inside the runtime, and the client would get a runtime-specific error or no answer.
  *
  * @throws FlotillaError `malformed`
  */

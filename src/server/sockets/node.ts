@@ -35,8 +35,8 @@ const PROGRESS_BYTES = 16_384;
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 /**
- * The longest interval between checks for requests whose headers are late, in milliseconds. The interval is
- * `heartbeatTimeoutMs` if that is shorter. The timeout for headers is two intervals.
+ * The server checks for header timeouts at this interval (ms), or every `heartbeatTimeoutMs` if that is
+ * shorter. A request's headers must arrive within two intervals.
  */
 const HEADERS_CHECK_MS_MAX = 30_000;
 /**
@@ -195,8 +195,8 @@ function endOf({ remoteAddress, remotePort }: TcpSocket): TcpEnd {
 }
 
 /**
- * This function is not a closure in the upgrade handler, because a closure would keep the request in memory
- * as long as the socket.
+ * Declared at module level, because a closure in the upgrade handler would keep the request in memory for the
+ * lifetime of the socket.
  */
 function destroyThis(this: Duplex): void {
   this.destroy();
@@ -268,8 +268,8 @@ async function answerWith(response: Response, incoming: IncomingMessage, tcp: Tc
 
 /**
  * Longer messages are sent in fragments of this many bytes (RFC 6455, 5.4). Each fragment is sent when the
- * kernel has taken the fragment before it. Otherwise, `bufferedBytes` would not change until a slow client
- * has read the whole message, and pings would have to wait until then.
+ * kernel has taken the fragment before it. Without fragments, a slow client would have to read the whole
+ * message before `bufferedBytes` drops or a ping gets through.
  */
 const FRAGMENT_BYTES = 262_144;
 
@@ -280,7 +280,7 @@ class Fragments {
   readonly #messages = new Deque<{ readonly bytes: Bytes; readonly binary: boolean }>();
   /** How many bytes of the first message in `#messages` have already been passed to the ws package. */
   #at = 0;
-  /** How many bytes of all messages have not been passed to the ws package yet. */
+  /** The number of queued bytes that have not been passed to the ws package yet. */
   bytes = 0;
   /** Called when all messages have been written to the kernel. */
   onEnd: () => void = () => {};
@@ -317,7 +317,7 @@ class Fragments {
   }
 }
 
-/** Longer binary messages are not copied into a frame. */
+/** Binary messages above this size bypass `Frames`, which would have to copy them. */
 const FRAMED_BYTES_MAX = 16_384;
 
 /**
@@ -337,8 +337,8 @@ class Frames {
   }
 
   /**
-   * Clears the cached frame. Must be called before a message is written, because the sender may then reuse
-   * the same array for different bytes.
+   * Clears the cached frame. Must be called before a socket is flushed: after the flush, the sender may
+   * refill the same array, and the cache would return a stale frame for it.
    */
   forget(): void {
     this.#data = this.#frame = undefined;
@@ -369,7 +369,7 @@ interface Shared {
 /** A socket of the ws package. */
 class NodeSocket implements RawSocket {
   /**
-   * Called when the ws package has given messages to the kernel. Messages that were sent in the same turn are
+   * Called when messages have been written to the kernel. Messages that were sent in the same turn are
    * reported together.
    */
   drained: () => void = () => {};
@@ -377,7 +377,7 @@ class NodeSocket implements RawSocket {
   readonly #tcp: TcpSocket;
   readonly #shared: Shared;
   #corked = false;
-  /** The number of messages that the ws package has not given to the kernel yet. */
+  /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
   #unwritten = 0;
   #draining = false;
   /** The long message that is being sent, and the messages behind it. Undefined while there is none. */
@@ -410,7 +410,7 @@ class NodeSocket implements RawSocket {
     }
     this.#unwritten++;
     const frame = this.#shared.frames.of(data);
-    // The ws package writes to the same stream immediately, so all messages keep their order.
+    // Mixing these two calls keeps messages in order, because the ws package writes to `#tcp` synchronously.
     if (frame === undefined) this.#webSocket.send(data, this.#written);
     else this.#tcp.write(frame, this.#written);
     return true;
@@ -453,8 +453,7 @@ class NodeSocket implements RawSocket {
   }
 
   /**
-   * The ws package calls this after every message. Calls `drained()` once for all messages that were written
-   * together.
+   * The write callback of each message. Calls `drained()` once for all messages that were written together.
    */
   #written = (): void => {
     this.#unwritten--;
@@ -479,7 +478,7 @@ function attach(
   const raw = new NodeSocket(webSocket, tcp, shared);
   const socket = sockets.adopt(raw, wanted);
   raw.drained = () => {
-    // A broken connection also empties its buffer, but without sending the bytes.
+    // A broken connection discards its buffer. Those bytes must not be reported as sent.
     if (!tcp.destroyed && !tcp.errored) socket.drained();
   };
   webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {

@@ -1,6 +1,6 @@
 /**
- * Makes a `node:http` server listen, and keeps it from opening too many connections. The server keeps
- * listening after a connection could not be accepted.
+ * Makes a `node:http` server listen, and limits its open connections. A failure to accept one connection does
+ * not stop the server.
  */
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
@@ -16,7 +16,7 @@ import type { ListenSettings } from "../contract.ts";
 const BACKLOG = 1_024;
 /** On Deno, the listener is probed after it has accepted no connection for this long. */
 const SILENCE_MS = 2_000;
-/** How long the listener may take to accept the test connection. */
+/** How long the listener may take to accept the test connection that `watchSilence()` opens. */
 const ACCEPT_MS_MAX = 1_000;
 /**
  * The listener also gets at least this many turns of the event loop to accept the test connection. In an
@@ -34,8 +34,8 @@ export interface Accepting {
 /** Resolves when `server` listens; rejects when it cannot. */
 export async function acceptOn(server: Server, settings: ListenSettings): Promise<Accepting> {
   await new Promise<void>((resolve, reject) => {
-    // Once the server listens, errors concern connections that it could not accept. Without this handler,
-    // such an error would end the process.
+    // After the server has started listening, an error means that it failed to accept a connection. Without
+    // this handler, such an error would end the process.
     server.on("error", (error) => {
       if (server.listening) settings.logger.error("cannot accept a connection", { reason: error.message });
       else reject(error);

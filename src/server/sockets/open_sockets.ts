@@ -28,7 +28,7 @@ export class OpenSockets {
   readonly #shares: readonly Set<ServerSocket>[] = Array.from({ length: SHARES }, () => new Set());
   #nextShare = 0;
   #nextChecked = 0;
-  /** The timer of the checks. Undefined while there are no sockets. */
+  /** Runs the heartbeat checks. Undefined while there are no sockets. */
   #heartbeat: Timer | undefined;
   #onEmpty: (() => void) | undefined;
   #stopped = false;
@@ -57,7 +57,10 @@ export class OpenSockets {
     if (visit !== undefined) this.#limiter.leave(visit);
   }
 
-  /** Closes all sockets with 1001, and terminates them after a second. Resolves when all have ended. */
+  /**
+   * Closes all sockets with 1001, and terminates any that remain after a second. Resolves when all have
+   * ended.
+   */
   async closeAll(): Promise<void> {
     this.#stopped = true;
     for (const socket of this.#sockets) socket.close(CLOSE.leaving, NOWHERE);

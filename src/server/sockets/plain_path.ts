@@ -8,7 +8,7 @@ export const SEGMENTS_MAX = 64;
 
 /** Matches the scheme and host of a request target in absolute form (RFC 9112, 3.2.2). */
 const ORIGIN = /^https?:\/\/[^/?#]*/i;
-/** Matches paths with an empty segment before the last one, or with a dot segment. */
+/** Matches paths that contain `//` or a dot segment (`.` or `..`). A dot may be written as `%2e`. */
 const VANISHING_SEGMENT = /\/(?=\/)|\/(\.|%2e){1,2}(?=\/|$)/i;
 /** Matches paths with a backslash, a fragment, or an encoded ASCII letter or digit. */
 const OTHER_SPELLING = /[\\#]|%(3[0-9]|[46][1-9a-f]|[57][0-9a])/i;

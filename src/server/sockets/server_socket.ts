@@ -25,12 +25,12 @@ const UNHANDLED_OVERHEAD_BYTES = 256;
 export const HEARTBEAT_CHECKS = 10;
 const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
 
-/** A socket of the runtime, as its adapter wraps it. The methods are called only while the socket is open. */
+/** An adapter's wrapper around a socket of the runtime. */
 export interface RawSocket {
   readonly bufferedBytes: number;
   /** Sends a message. Returns false if the socket is no longer open. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
-  /** Sends the messages that this object has held back in order to send them together. */
+  /** Sends the messages that were held back for batching. */
   uncork?(): void;
   /** Callers must pass only codes and reasons that every runtime accepts. */
   close(code: number, reason: string): void;
@@ -81,8 +81,8 @@ export class ServerSocket implements Socket {
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
   /**
-   * How many bytes were buffered when closing began. From then on, Bun reports 0 buffered bytes, although
-   * they may not have been sent.
+   * How many bytes were buffered when closing began. Saved because Bun reports 0 for a closing socket, even
+   * if bytes are still unsent.
    */
   #unsentBytes = 0;
 
@@ -147,7 +147,8 @@ export class ServerSocket implements Socket {
   }
 
   close(code: number, reason: string): void {
-    // Sends held-back messages first, because messages are no longer reported as sent once closing has begun.
+    // Flushes first. A closing socket emits no `drain` event, so messages flushed later would never be
+    // reported as sent.
     this.uncork();
     if (this.#state !== "open") return;
     this.closing();
@@ -170,7 +171,10 @@ export class ServerSocket implements Socket {
     }
   }
 
-  /** Called when this class or the runtime begins the closing handshake. The handshake may take 5 s. */
+  /**
+   * Called when this class or the runtime begins the closing handshake. Terminates the socket if the
+   * handshake takes longer than `CLOSE_TIMEOUT_MS`.
+   */
   closing(): void {
     if (this.#state !== "open") return;
     this.#leave("closing");
@@ -178,8 +182,7 @@ export class ServerSocket implements Socket {
   }
 
   /**
-   * Closes the socket without waiting for the client, because its data take too much memory. The close frame
-   * may be lost.
+   * Sends a close frame and terminates the socket at once, to free its memory. The close frame may be lost.
    */
   expel(code: number, reason: string): void {
     this.close(code, reason);
@@ -200,7 +203,7 @@ export class ServerSocket implements Socket {
     this.#pauseOrResume();
   }
 
-  /** Handles one message. The adapter must not use its bytes afterwards. */
+  /** Handles one message. The adapter must not reuse `data` afterwards. */
   received(data: string | Uint8Array<ArrayBuffer>): void {
     if (this.#state !== "open") return;
     this.#silentChecks = 0;
@@ -214,8 +217,8 @@ export class ServerSocket implements Socket {
   /** Called when the runtime has sent bytes that were buffered. */
   drained(): void {
     if (this.#state !== "open") return;
-    // The kernel takes more of the buffered bytes only when the client reads, so the client is alive. Its
-    // answer to a ping may come late, because the ping waits behind the buffered bytes.
+    // Progress on a backlog shows that the client is reading, so it counts as a sign of life. A pong could
+    // come too late, because the ping is queued behind the backlog.
     if (this.#raw.bufferedBytes > 0) this.#silentChecks = 0;
     this.#handle((events) => events.drain?.());
   }
@@ -243,7 +246,7 @@ export class ServerSocket implements Socket {
     this.#silentChecks++;
     if (this.#silentChecks >= HEARTBEAT_CHECKS) return this.terminate();
     if (this.#silentChecks !== CHECKS_UNTIL_PING) return;
-    // Ignores the client's silence if `ping()` has sent nothing, or while reading is paused.
+    // No pong can arrive if no ping was sent or reading is paused, so the timeout restarts.
     if (!this.#raw.ping() || this.#paused) this.#silentChecks = 0;
   }
 
@@ -261,8 +264,8 @@ export class ServerSocket implements Socket {
   }
 
   #pauseOrResume(): void {
-    // A closing socket is not paused: it must still read the client's close frame, and drops all other messages
-    // anyway.
+    // Slow handlers do not pause a closing socket: it must still read the client's close frame, and drops all
+    // other messages anyway.
     const isHandlerLate = this.#state === "open" && this.#unhandledBytes > UNHANDLED_BYTES_MAX;
     const paused = this.#state !== "ended" && (isHandlerLate || this.#rest !== undefined);
     if (paused === this.#paused) return;

@@ -3,7 +3,7 @@
  * socket's raw bytes.
  */
 
-/** Each fragment, and each piece in which it arrives, takes about this much memory in addition to its bytes. */
+/** The approximate memory overhead of each WebSocket fragment and each TCP chunk of an unfinished message. */
 const OVERHEAD_BYTES = 256;
 const MASK_BYTES = 4;
 const CONTROL = 8;
@@ -20,7 +20,7 @@ export class FrameMeter {
   #headerLength = 2;
   #payloadLeft = 0;
 
-  /** Reads bytes from the client. Returns how many frames have begun in them. */
+  /** Scans the next chunk from the client. Returns the number of frames that start in this chunk. */
   read(bytes: Uint8Array): number {
     let frames = 0;
     this.hasFinished = false;

@@ -9,7 +9,8 @@ const PAUSE_MS_MAX = 1_000;
 
 /**
  * Reads the body of a request to its end, even if the request handler does not. Many HTTP clients send the
- * whole body before they read the response, and lose the response if the connection is closed before that.
+ * whole body before they read the response, and lose the response if the server closes the connection during
+ * the upload.
  */
 export class Upload {
   /**
@@ -63,12 +64,13 @@ export class Upload {
   }
 
   /**
-   * Returns `response`, but delays its end until the body of the request has been read. The connection closes
-   * after the response.
+   * Returns `response`, but delays its end until the body of the request has been read. Use this when the
+   * connection will close after the response.
    */
   async last(response: Response): Promise<Response> {
     if (this.#readByHandler) return response;
-    // The headers are read before the body. Otherwise Bun would not add the content type of a Blob or a form.
+    // `headers` must be accessed before `body`. Otherwise Bun would not add the content type of a Blob or a
+    // form.
     const { headers, status, statusText, body } = response;
     if (body !== null) {
       const flush = (): Promise<void> => this.discard();
