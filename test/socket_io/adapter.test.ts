@@ -263,7 +263,8 @@ describe("events for other servers", () => {
   });
 
   test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
-    const timeoutMs = 54_321;
+    // The fraction identifies the adapter's timer: the node rounds its own timer for this request to whole ms.
+    const timeoutMs = 54_321.5;
     const open = new Set<Timer>();
     const clock: Clock = {
       ...systemClock,
