@@ -22,7 +22,7 @@ export abstract class Follower {
   readonly received: number[] = [];
   /** The longest time for which the client was disconnected, in milliseconds. */
   worstGapMs = 0;
-  #lostAt = 0;
+  #lostAt: number | undefined;
 
   constructor(id: string) {
     this.id = id;
@@ -33,11 +33,13 @@ export abstract class Follower {
   abstract close(): void;
 
   protected lost(): void {
-    this.#lostAt = performance.now();
+    this.#lostAt ??= performance.now();
   }
 
   protected back(): void {
+    if (this.#lostAt === undefined) return;
     this.worstGapMs = Math.max(this.worstGapMs, performance.now() - this.#lostAt);
+    this.#lostAt = undefined;
   }
 }
 
