@@ -119,6 +119,7 @@ export class MemoryHub {
    */
   partition(groups: readonly (readonly string[])[], options: { cut?: boolean } = {}): void {
     this.#groups = new Map(groups.flatMap((group, index) => group.map((nodeId) => [nodeId, index] as const)));
+    for (const wires of this.#allWires()) for (const wire of wires) this.#resume(wire);
     if (options.cut !== true) return;
     this.#eachPair((a, b) => this.#blocked(this.#wire(a, b)) && this.cut(a, b));
   }
@@ -141,11 +142,17 @@ export class MemoryHub {
     for (const wires of one ? [[this.#wire(a, b), this.#wire(b, a)]] : this.#allWires()) {
       for (const wire of wires) {
         wire.blocked = wire.cut = false;
-        for (const packet of this.#blocked(wire) ? [] : wire.release()) this.#carry(wire, packet);
+        this.#resume(wire);
       }
     }
     if (one) this.#announce(a, b);
     else this.#eachPair((first, second) => this.#announce(first, second));
+  }
+
+  /** Sends the packets that a wire has held back, unless the wire is still blocked. */
+  #resume(wire: Wire): void {
+    if (this.#blocked(wire)) return;
+    for (const packet of wire.release()) this.#carry(wire, packet);
   }
 
   /** Calls `tap` for every packet that is sent, until the returned function is called. */

@@ -198,6 +198,16 @@ describe("MemoryHub", () => {
     expect([atA.take(), atC.take()]).toEqual([[], ["seen b"]]);
   });
 
+  test("a lossless hub keeps packets in order when a new partition reunites two nodes", async () => {
+    const { clock, hub, a, atB } = await pair({ features: ["lossless"], faults: {} });
+    hub.partition([["a"], ["b"]]);
+    a.send("b", utf8("first"));
+    hub.partition([["a", "b"], ["c"]]);
+    a.send("b", utf8("second"));
+    await clock.advance(0);
+    expect(atB.take()).toEqual(["a: first", "a: second"]);
+  });
+
   test("a lossless hub delivers the last packets of a node before it reports that the node has stopped", async () => {
     const { clock, hub, a, b, atB } = await pair({ features: ["lossless"], faults: { latencyMs: 20 } });
     a.send("b", utf8("last"));
