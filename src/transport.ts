@@ -1,7 +1,7 @@
 /**
  * The contract of transports. A transport carries packets between nodes and reports which nodes are
- * reachable. It may lose, duplicate, delay and reorder packets, but must not change, merge or split them.
- * Everything else is done once for all transports in `src/link`: identity, order, exactly-once delivery,
+ * reachable. It may lose, duplicate, delay and reorder packets, but must not change, merge or split them. On
+ * top of any transport, the link layer (`src/link`) adds authentication, ordering, exactly-once delivery,
  * encryption and detection of dead nodes.
  */
 import type { Clock } from "./lib/clock.ts";
@@ -18,12 +18,14 @@ export type TransportFeature =
    * path: see `Path`.
    */
   | "paths"
-  /** All paths are private, for example through TLS. By default, the links then do not encrypt packets. */
+  /**
+   * All paths are private, for example through TLS. By default, the link layer then does not encrypt packets.
+   */
   | "private";
 
 /**
- * A path to a peer, for example a WebSocket. The links verify that the peer is the node it claims to be.
- * Compare paths with `===`.
+ * One connection to a peer, for example a WebSocket. The link layer verifies that the peer is the node it
+ * claims to be. Compare paths with `===`.
  */
 export interface Path {
   /** Whether nobody else can read or change packets on this path: it stays on one machine or uses TLS. */
@@ -31,15 +33,15 @@ export interface Path {
   /** Whether both ends seem to be on the same machine, judged by their loopback addresses. */
   readonly sameHost: boolean;
   /**
-   * Whether this node opened the path. With TLS, it has then verified the other end's certificate. Exactly
-   * one end of a path must be outbound. If both are or neither is, a third party is relaying the traffic, and
-   * the links refuse the path.
+   * Whether this node opened the path. If it did so with TLS, it has verified the other end's certificate.
+   * Exactly one end of a path must be outbound. If both are or neither is, a third party is relaying the
+   * traffic, and the link layer refuses the path.
    */
   readonly outbound: boolean;
   /**
    * Whether a small write waits until the other end has acknowledged the one before it (Nagle's algorithm,
-   * RFC 1122, 4.2.3.4). The links then ask for an answer to every packet, since that answer carries TCP's
-   * acknowledgement.
+   * RFC 1122, 4.2.3.4). If so, the link layer adds a ping to every packet. The peer answers at once, so its
+   * TCP ACK is not delayed.
    */
   readonly holdsSmallWrites: boolean;
   /** Closes the path. `reason` is for the log of the other end. */
@@ -62,8 +64,8 @@ export interface TransportSink {
    */
   peerSeen(nodeId: string, path?: Path): void;
   /**
-   * Called once for each path to `nodeId` that closes, even if the links closed it. A call without `path` is
-   * a hint that the node may be unreachable.
+   * Called once for each path to `nodeId` that closes, even if `path.close()` was the cause. A call without
+   * `path` is a hint that the node may be unreachable.
    */
   peerGone(nodeId: string, path?: Path): void;
 }
@@ -72,7 +74,7 @@ export interface TransportSink {
 export const TRANSPORT_NAMES = ["ws", "redis", "rabbitmq", "hybrid"] as const;
 export type TransportName = typeof TRANSPORT_NAMES[number];
 
-/** The identity and dependencies that a node gives to its transport and links. */
+/** The identity and dependencies that a node gives to its transport and its link layer. */
 export interface TransportContext {
   readonly nodeId: string;
   readonly clock: Clock;
@@ -80,7 +82,7 @@ export interface TransportContext {
   readonly logger: Logger;
 }
 
-/** One node's connection to the other nodes. */
+/** Carries packets between this node and the other nodes. */
 export interface ClusterTransport extends AsyncDisposable {
   /** The name of the transport, for example `ws` or `redis`. Used only in logs and statistics. */
   readonly name: string;
@@ -118,8 +120,8 @@ export interface ClusterTransport extends AsyncDisposable {
    */
   counters(): Readonly<Record<string, number>>;
   /**
-   * Called when the links have verified that `path` leads to `nodeId`. The transport must prefer this path
-   * and close all others to that node.
+   * Called when the link layer has verified that `path` leads to `nodeId`. The transport must prefer this
+   * path and close all others to that node.
    */
   confirm(nodeId: string, path: Path): void;
 }
@@ -157,9 +159,9 @@ export interface SocketAcceptor {
   /** Length of the longest packet that a peer sends, in bytes. */
   readonly packetBytesMax: number;
   /**
-   * Whether the node that offers this WebSocket subprotocol knows the cluster's secret. Call this before the
-   * socket opens, and refuse the socket if the result is false. Always true while the transport is not
-   * running.
+   * Whether `subprotocol`, from a peer's WebSocket handshake, shows that the peer knows the cluster's secret.
+   * Call this before the socket opens, and refuse the socket if the result is false. Always true while the
+   * transport is not running.
    */
   admits(subprotocol: string | undefined): boolean;
   /** Takes over a socket that has just opened. Closes it if the transport is not running. */

@@ -1,6 +1,5 @@
 /**
- * A transport between nodes in one process that can simulate network faults. For tests of the library and of
- * applications.
+ * An in-process transport that can simulate network faults. For tests of the library and of applications.
  *
  * ```ts
  * const faults = { lossProbability: 0.05, latencyMs: 20 };
@@ -40,8 +39,8 @@ export interface MemoryHubOptions {
   /** The maximum packet size, in bytes. Default: 262,144. */
   readonly packetBytesMax?: number;
   /**
-   * Whether transports report nodes that start, stop or become unreachable, through `peerSeen` and
-   * `peerGone`. Default: true.
+   * Whether transports call `peerSeen` and `peerGone` when other nodes start, stop or are cut off. Default:
+   * true.
    */
   readonly hints?: boolean;
 }
@@ -237,8 +236,7 @@ export class MemoryHub {
   }
 
   /**
-   * Schedules a `peerSeen` or `peerGone` event for node `about` on the transports of node `at`, no earlier
-   * than `dueMs`.
+   * Makes the transports of node `at` call `peerSeen(about)` or `peerGone(about)`, no earlier than `dueMs`.
    */
   #hint(kind: "peerSeen" | "peerGone", at: string, about: string, dueMs = 0): void {
     if (!this.#hints || at === about) return;
@@ -289,8 +287,8 @@ class MemoryTransport implements ClusterTransport {
   start(sink: TransportSink): Promise<void> {
     this.inbox.sink = sink;
     this.#hub.join(this);
-    // `join` has put the events about all running nodes into the inbox. The inbox keeps the order, so discovery
-    // ends only after these events were delivered.
+    // `join` has queued the `peerSeen` events for the other nodes. The inbox delivers in order, so discovery
+    // ends after these events.
     this.inbox.add(this.inbox.clock.now(), () => void (this.isDiscovering = false));
     return Promise.resolve();
   }

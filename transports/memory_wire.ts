@@ -63,7 +63,7 @@ export function faultPlan(changes: Partial<FaultPlan>, lossless: boolean): Fault
 export class Wire {
   readonly from: string;
   readonly to: string;
-  /** The faults of this wire. Undefined: the faults of the hub apply. */
+  /** If set, overrides the hub's default faults for this wire. */
   plan: FaultPlan | undefined;
   blocked = false;
   cut = false;

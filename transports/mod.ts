@@ -1,7 +1,7 @@
 /**
  * Transports carry packets between nodes. `createCluster` creates the transport that its options name.
- * `createTransport` creates the same transport alone, for example to wrap it. To write your own transport,
- * implement `ClusterTransport`.
+ * `createTransport` creates that transport without a cluster, for example so that you can wrap it. To write
+ * your own transport, implement `ClusterTransport`.
  *
  * @module
  */

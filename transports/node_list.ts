@@ -21,7 +21,7 @@ const FORMS = "ws://host:port/nodeId, wss://host:port/nodeId, ws://host:port or 
 /**
  * Accepts entries of the forms `ws://host:port/nodeId`, `ws://host:port`, `nodeId@host:port` and `nodeId`;
  * also `wss://` for TLS. IPv6 addresses need brackets, and a nodeId in a URL must be percent-encoded. Merges
- * entries for the same node or address, and keeps the order of the list.
+ * duplicate entries and keeps the order of the list. A node may have several addresses.
  *
  * @throws FlotillaError `invalid-option` that names the invalid entry.
  */
@@ -47,8 +47,8 @@ export function parseNodeList(entries: readonly string[], options: NodeListOptio
 }
 
 /**
- * Returns the origin of a `ws:` or `wss:` URL, such as `ws://host:port`, or undefined if `text` is not a
- * valid WebSocket URL. Equal addresses have equal origins.
+ * Returns the normalized origin (`ws://host:port`) of a `ws:` or `wss:` URL. Returns undefined if `text` is
+ * not such a URL or contains credentials.
  */
 export function socketOrigin(text: string): string | undefined {
   if (!URL.canParse(text)) return undefined;
@@ -59,9 +59,7 @@ export function socketOrigin(text: string): string | undefined {
   return `${protocol}//${host}`;
 }
 
-/**
- * Whether outsiders can neither read nor change what is sent to `url`: it uses TLS or stays on this machine.
- */
+/** Whether traffic to `url` uses TLS or stays on this machine, so that outsiders cannot read or change it. */
 export function isPrivateUrl(url: string): boolean {
   return isLoopbackUrl(url) || url.startsWith("wss:");
 }

@@ -1,12 +1,12 @@
 /**
- * Connects every two nodes by one WebSocket. A node dials all addresses that it knows, and accepts sockets
+ * Connects each pair of nodes by one WebSocket. A node dials all addresses that it knows, and accepts sockets
  * from the HTTP server through `accept()`. A new node needs the address of only one running node, because
  * nodes send each other the addresses of their peers.
  *
  * In its first message, the hello (`ws_hello.ts`), each end of a socket claims a nodeId. When the link layer
- * has verified this claim, it calls `confirm()`. The socket, which the link layer calls a path, is then
- * proven, and other sockets to the same node are closed. If two nodes have dialled each other at once, the
- * link layer decides which socket stays.
+ * has verified this claim, it calls `confirm()`. The transport then marks the socket (a "path") as proven and
+ * closes other sockets to the same node. If two nodes have dialled each other at once, the link layer decides
+ * which socket stays.
  */
 import { type Bytes, equalBytes, hex, utf8 } from "../src/lib/bytes.ts";
 import type { Timer } from "../src/lib/clock.ts";
@@ -267,8 +267,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     if (loop !== undefined) this.#loops.set(path, loop);
     this.#sockets.add(path);
     this.#table.add(path)?.refuse("crowded", "too many sockets whose peers have not proven who they are");
-    // The first hello contains no addresses of other nodes, because anybody who has recorded a node's
-    // subprotocol can open a socket. Only verified peers get the addresses.
+    // The first hello contains no addresses of other nodes, because an eavesdropper can open a socket by
+    // replaying a node's subprotocol header. Only verified peers get the addresses.
     path.send(this.#helloWith([]));
     return path.events;
   }
@@ -326,8 +326,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   #onLeft(path: WsPath, reason: string): void {
     const { nodeId } = path;
     const wasProven = this.#table.remove(path);
-    // Calls `peerGone` in a later turn, because the link layer expects no call while it is closing a path
-    // itself.
+    // Defer `peerGone` to a microtask: the link layer may be closing this path right now, and does not expect
+    // a re-entrant call.
     if (nodeId !== undefined) queueMicrotask(() => this.#sink?.peerGone(nodeId, path));
     if (this.#sink !== undefined) {
       this.#loops.get(path)?.closed(reason);
@@ -343,7 +343,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   #found(path: WsPath, nodeId: string): void {
     const loop = this.#loops.get(path);
     const url = path.hello?.url;
-    // If the peer announces exactly this address as its own, no other node shares the address.
+    // Treat the address as unshared if the peer announces it as its own and this node does not.
     loop?.found(nodeId, url !== undefined && url !== this.#ownUrl() && url === socketOrigin(loop.url));
   }
 

@@ -82,16 +82,16 @@ export class AddressBook {
     return [...this.#loops.values()].some(({ isTried }) => !isTried);
   }
 
-  /** Returns the configured address at which this node has found `nodeId`. */
+  /** Returns the configured address at which `nodeId` was found or is expected. */
   urlOf(nodeId: string): string | undefined {
     for (const [url, loop] of this.#loops) if (loop.nodeId === nodeId && !loop.learnt) return url;
     return undefined;
   }
 
   /**
-   * Returns the configured addresses, each with the node that was found there. Leaves out this node itself.
-   * If several nodes share an address, any connected node may be there, so the address is also listed with
-   * each of `reachedIds`.
+   * Returns pairs of a configured address and the node found or expected there, leaving out this node. A
+   * shared address is also paired with every connected node (`reachedIds`), because any of them may be behind
+   * it.
    */
   listed(reachedIds: readonly string[]): ListedNode[] {
     const configured = [...this.#loops].filter(([, { learnt }]) => !learnt);
@@ -120,9 +120,7 @@ export class AddressBook {
     return [...this.#loops.values()].filter((loop) => loop.nodeId === nodeId);
   }
 
-  /**
-   * Forgets other addresses of `nodeId` that were learnt from peers, because that node now announces `url`.
-   */
+  /** Forgets all learnt addresses of `nodeId` except `url`, the one that the node now announces. */
   #forgetFormer(nodeId: string, url: string): void {
     const current = this.#loops.get(url);
     for (const loop of this.#loopsTo(nodeId)) if (loop.learnt && loop !== current) this.#forget(loop);

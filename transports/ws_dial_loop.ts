@@ -26,7 +26,8 @@ const BACKOFF_MS_MAX = 5_000;
 const WARNING_AFTER_MS = 2_000;
 /**
  * The node at a learnt address may never return, for example because its container was replaced. The retry
- * delay therefore grows to this fraction of the time since the first failure, up to a limit.
+ * delay therefore grows with the outage: it is about this fraction of the time since the first failure, up to
+ * `LEARNT_PAUSE_MS_MAX`.
  */
 const LEARNT_PAUSE_SHARE = 0.1;
 const LEARNT_PAUSE_MS_MAX = 60_000;
@@ -149,10 +150,7 @@ export class DialLoop {
     this.#dialIn(jittered(random, BACKOFF_MS_MIN));
   }
 
-  /**
-   * Called when the node at this address is connected and verified. If this loop has opened a socket, the
-   * socket stays open.
-   */
+  /** Stops retrying, because the node at this address is connected and verified. Open sockets stay open. */
   rest(): void {
     if (this.#state === "stopped") return;
     this.#isTried = true;
@@ -199,8 +197,8 @@ export class DialLoop {
   }
 
   /**
-   * Dials one of the host name's IP addresses, chosen at random. The system would always try them in the same
-   * order, and this node's own address first (RFC 6724, section 6).
+   * Dials one of the host name's IP addresses, chosen at random. Given the name, the operating system would
+   * always try the addresses in the same order, with this node's own address first (RFC 6724, section 6).
    */
   async #dialAnyAddress(): Promise<void> {
     const { addressesOf, context: { random } } = this.#dialling;
@@ -208,7 +206,7 @@ export class DialLoop {
     this.#state = "dialling";
     this.#dial = { cancel: () => lookup.abort() };
     const url = new URL(this.url);
-    // With TLS, dial the host name itself: certificates are not valid for IP addresses.
+    // With TLS, dial the host name itself: the certificate is issued for the name, not its IP addresses.
     const found = url.protocol === "ws:"
       ? await addressesOf(url.hostname, lookup.signal).catch(() => [])
       : [];

@@ -21,8 +21,8 @@ const FORMAT = 1;
 export interface Hello {
   readonly nodeId: string;
   /**
-   * 16 random hexadecimal digits, different for each transport. They distinguish two sockets to one process
-   * from sockets to two processes with the same nodeId.
+   * 16 random hexadecimal digits, different for each transport. When two sockets claim the same nodeId, this
+   * value shows whether they lead to the same process.
    */
   readonly instance: string;
   /** The address on which the sender can be dialled: `ws://host:port`. */

@@ -70,8 +70,8 @@ export class WsPath implements Path {
   /** The latest hello of the peer. */
   hello: Hello | undefined;
   /**
-   * Whether the peer has sent its second hello, which contains its peer list. The second hello is sent once
-   * both nodes have verified each other.
+   * Whether the peer has sent its second hello, which contains its peer list. The peer sends that hello once
+   * it has verified this node.
    */
   hasNamedPeers = false;
   /** The version of this node's hello that was last sent to the peer; see `WsTransport`. */
@@ -168,8 +168,8 @@ export class WsPath implements Path {
 
   #onHello(text: string): void {
     if (!this.#proven && this.hello !== undefined && text.length <= HELLO_LENGTH_MAX) {
-      // Do not parse further hellos of an unverified peer, which may be an outsider. Keep the latest one for
-      // later.
+      // Do not parse further hellos of an unverified peer, which may be an outsider. Keep the latest hello
+      // until the peer is verified.
       this.#laterHello = text;
       return;
     }

@@ -5,8 +5,9 @@ import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 /** The sequence of keys that locates a nested value. */
 type Path = readonly (string | number)[];
 /**
- * `path` is a `Path` as JSON. CBOR would change a key that has a lone surrogate or a byte order mark. A client
- * could then make the path lead to another object, such as `Object.prototype`.
+ * A binary value and its `Path`. The path is encoded as JSON, because CBOR would alter keys that contain a
+ * lone surrogate or a byte order mark. With such a key, a client could make `decodeValue()` write to the
+ * wrong object, such as `Object.prototype`.
  */
 type Attachment = readonly [path: string, bytes: Uint8Array];
 
@@ -20,7 +21,7 @@ export function encodeValue(value: unknown): Bytes {
   return encodeCbor([json, attachments]);
 }
 
-/** Decodes what `encodeValue()` has returned. Each byte array in it is a Buffer, as Socket.IO promises. */
+/** Reverses `encodeValue()`. Binary values are returned as Buffers, as in Socket.IO. */
 export function decodeValue(encoded: Uint8Array): unknown {
   const [json, attachments] = decodeCbor(encoded) as [string, Attachment[]];
   const root = JSON.parse(json) as { value?: unknown };

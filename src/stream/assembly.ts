@@ -14,7 +14,7 @@ export class Assembly {
   readonly #totalBytes: number | null;
   #parts: Bytes[] = [];
   #bytes = 0;
-  /** An array whose first `#blockBytes` bytes contain short chunks. */
+  /** The buffer into which short chunks are copied. Its first `#blockBytes` bytes are in use. */
   #block: Bytes | undefined;
   #blockBytes = 0;
 
@@ -34,8 +34,7 @@ export class Assembly {
     const at = this.#bytes;
     this.#bytes += chunk.byteLength;
     if (this.#totalBytes === null) return this.#keep(chunk);
-    // The stream is longer than announced. The receiver detects the excess from `bytes` and refuses the
-    // stream.
+    // The stream is longer than announced. The `Receiver` checks `this.bytes` next and reports `too-large`.
     if (this.#bytes > this.#totalBytes) return;
     if (at === 0 && chunk.byteLength === this.#totalBytes) this.#whole = chunk;
     else (this.#whole ??= new Uint8Array(this.#totalBytes)).set(chunk, at);

@@ -35,9 +35,9 @@ export interface CallingNode {
 }
 
 /**
- * A call that sends one source to one or more connections. For each node that has some of these connections,
- * the call has a `Leg`, which sends the data to that node. `open()` finds the connections. Then the source is
- * piped through `chunker()` into this object, which is the sink of a `WritableStream`.
+ * Sends the data of one source to one or more connections. The connections are grouped by node, and one `Leg`
+ * sends the data to each group. `open()` finds the connections. Then the source is piped through `chunker()`
+ * into this object, which is the sink of a `WritableStream`.
  */
 export class StreamCall implements LegHost {
   /**
@@ -56,7 +56,7 @@ export class StreamCall implements LegHost {
   readonly #startedAt: number;
   #bytes = 0;
   #chunks = 0;
-  /** The connections that have no leg yet. Undefined once the stream is open. */
+  /** The ids of the connections whose node still has to be looked up. Undefined once the stream is open. */
   #unplaced: Set<string> | undefined;
   #closing = false;
   #cancelled: { readonly error: unknown } | undefined;
@@ -192,8 +192,9 @@ export class StreamCall implements LegHost {
   // --- The end ---
 
   /**
-   * Ends the stream for all connections that have no outcome yet. Each of these connections gets `outcome` in
-   * its result. SDK clients among them also receive `abortion`. The source is cancelled with `error`.
+   * Ends the stream for all connections that have no outcome yet. Their results report `outcome` and
+   * `reason`. Clients of a framed stream are sent the code and reason in `abortion`. The source is cancelled
+   * with `error`.
    */
   giveUp(
     outcome: Outcome & ErrorCode,
@@ -269,7 +270,7 @@ export class StreamCall implements LegHost {
     this.#unplaced = undefined;
   }
 
-  /** Returns the routes to the connections. Omits connections that have no owner. */
+  /** Looks up which node has each connection. Omits connections that are not found. */
   async #findRoutes(connectionIds: readonly string[]): Promise<Map<string, Route>> {
     const { directory } = this.#node;
     const routes = new Map<string, Route>();
@@ -355,7 +356,7 @@ export class StreamCall implements LegHost {
     wake?.();
   }
 
-  /** Returns the error of the first connection that the stream did not reach. */
+  /** Returns an error that describes the first failed delivery, or undefined if none has failed. */
   #error(): FlotillaError | undefined {
     for (const [connectionId, { outcome, reason = "" }] of this.#results) {
       if (!arrived(outcome)) return this.#errorOf(outcome as ErrorCode, reason, shown(connectionId));

@@ -3,11 +3,11 @@
  *
  *   source → chunker → StreamCall → Leg → StreamPeer ···> StreamPeer → Receiver → Target → Outlet → outbox
  *
- * Names: the caller is the node that sends a stream, the owner is the node that has the connection. A call
- * has one `Leg` to each owner. Each leg ends in a `Receiver` at the owner, which has one `Target` for each
- * connection. For this node's own connections, `LocalPeer` takes the place of the two `StreamPeer`s. Credit
- * travels in the other direction. It says how much the clients have consumed, and how much more may be in
- * flight (the window).
+ * The caller is the node that sends a stream. An owner is a node that a receiving client is connected to. The
+ * caller sends the data to each owner through a `Leg`. Each leg ends in a `Receiver` at the owner, which has
+ * one `Target` for each connection. For this node's own connections, `LocalPeer` replaces the two
+ * `StreamPeer`s. For flow control, owners send credit back to the caller. A credit says how much the clients
+ * have consumed, and how much more may be in flight (the window).
  *
  * This folder may import lib, link, directory, connection and client_protocol.
  */
@@ -35,8 +35,9 @@ export type StreamDelivery =
 
 export interface StreamProgress {
   /**
-   * How many bytes the node has handed to its kernel for the client. For a framed stream: how many bytes the
-   * client's application has read. With several connections, `bytes` and `chunks` refer to the slowest one.
+   * How many bytes the client's application has read (`delivery: "framed"`), or how many the client's node
+   * has written to the socket (`"chunks"`) or buffered (`"message"`). With several connections, `bytes` and
+   * `chunks` refer to the slowest connection.
    */
   readonly bytes: number;
   readonly chunks: number;
@@ -68,7 +69,8 @@ export interface StreamOptions {
   readonly messageType?: "text" | "binary" | undefined;
   /**
    * The maximum chunk size, from 1 byte (4 for text) to 1 MiB. A shorter chunk is sent 10 ms after its first
-   * byte if the source has not filled it by then. Default: 64 KiB.
+   * byte if the source has not filled it by then, or later if earlier chunks are still waiting to be sent.
+   * Default: 64 KiB.
    */
   readonly chunkSize?: number | undefined;
   /**
@@ -80,7 +82,7 @@ export interface StreamOptions {
   readonly delivery?: StreamDelivery | undefined;
   /** Any JSON value of at most 16 KiB. SDK clients get it with the stream. */
   readonly metadata?: unknown;
-  /** Called when the clients have consumed more data, at most once per turn of the event loop. */
+  /** Called when the clients have consumed more data. Updates that arrive together cause only one call. */
   readonly onProgress?: ((progress: StreamProgress) => void) | undefined;
   /** Aborting this signal ends the stream. Connections that have no outcome yet get `timeout`. */
   readonly signal?: AbortSignal | undefined;

@@ -6,8 +6,8 @@ import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contra
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
 const FILL_MS = 10;
 /**
- * While the receiver is busy, a short chunk waits longer, so that more data can be added to it. Each wait is
- * twice as long as the previous one. After a wait of this many milliseconds, the chunk is sent in any case.
+ * While the previous chunk is unread, a partial chunk is held back so that it can fill up. Each wait is twice
+ * as long as the previous one. After a wait of this many milliseconds, the chunk is sent in any case.
  */
 const WAIT_MS_MAX = 640;
 
@@ -25,8 +25,8 @@ export interface ChunkerOptions {
 
 /**
  * Creates a `TransformStream` that turns arbitrarily sized data into chunks of at most `chunkSize` bytes
- * (default: 64 KiB). A chunk is sent as soon as it is full, or 10 ms after its first byte. While the receiver
- * is busy with earlier chunks, the next one may fill for about a second longer.
+ * (default: 64 KiB). A chunk is sent as soon as it is full, or 10 ms after its first byte. If earlier chunks
+ * are still unread, a partial chunk is held back for up to 1.3 s.
  *
  * Chunks may share memory with the data, so do not change the data afterwards. The stream fails with
  * `malformed` for data that are neither bytes nor text, and for text that is not valid UTF-8.
@@ -49,7 +49,7 @@ export function chunker(
       const { desiredSize } = controller;
       // `desiredSize` is null if the stream has failed.
       if (desiredSize === null) return;
-      // Waits longer if the receiver has not taken the previous chunk yet.
+      // Waits longer if the previous chunk is still unread.
       if (desiredSize <= 0 && delayMs < WAIT_MS_MAX) return flushIn(2 * delayMs, controller);
       for (const chunk of cutter.flush()) controller.enqueue(chunk);
     });
@@ -67,7 +67,7 @@ export function chunker(
     },
     cancel: stopTimer,
   };
-  // The queue holds one chunk, so `desiredSize` is positive if the receiver has taken the last chunk.
+  // With a high-water mark of 1, `desiredSize` is positive only when all queued chunks have been read.
   return new TransformStream(transformer, undefined, { highWaterMark: 1 });
 }
 
@@ -225,7 +225,7 @@ export class Cutter {
     return taken;
   }
 
-  /** Returns the last position up to `end` at which `bytes` may be cut. */
+  /** Returns `end`. For text, moves it back if a cut there would split a UTF-8 character. */
   #cutAt(bytes: Bytes, end: number): number {
     if (!this.#text || end === 0) return end;
     // UTF-8 continuation bytes have the form 10xxxxxx.

@@ -1,6 +1,6 @@
 /**
- * The frames that two nodes exchange about streams. The caller, which sends the stream, uses the STREAMS
- * lane. A lane is an ordered channel between two nodes:
+ * The frames that two nodes exchange about streams. They travel on lanes, which are ordered channels between
+ * the nodes. The caller, which sends the stream, uses the STREAMS lane:
  *
  *   open     1 | stream u32 | flags | total + 1 | stall ms | metadata | count | count × handle
  *   data     2 | stream u32 | payload
@@ -56,7 +56,7 @@ export interface Opening {
   readonly handles: readonly number[];
 }
 
-/** The end of a complete stream. */
+/** The totals that are sent after the last chunk, so that the stream can be verified. */
 export interface Ending {
   readonly bytes: number;
   readonly chunks: number;
@@ -180,8 +180,7 @@ export function decodeFromCaller(frame: Bytes): FromCaller {
       return { kind: "end", stream, ending: { bytes, chunks, checksum } };
     }
     case ABORT: {
-      // The code may be one that this version does not know. The code is not checked, because it is only
-      // passed on to the client.
+      // Accepts unknown error codes, such as those of a newer version: they are only forwarded to the client.
       const code = reader.text(CODE_BYTES_MAX) as ErrorCode;
       const reason = reader.text(REASON_BYTES_MAX, 0);
       reader.end();

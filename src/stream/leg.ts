@@ -5,14 +5,13 @@ import { weightOf } from "./contract.ts";
 import type { Abortion, Credit, Ending, Opening, Settlement } from "./frames.ts";
 
 /**
- * A leg's destination node: a peer, or this node itself. A leg is the part of a call that concerns one
- * node. Its frames travel on a lane, an ordered channel to that node. If the lane is full, `open()`,
- * `data()`, `end()` and `abort()` do nothing and return false. `leg.writable()` is called when the lane
- * accepts frames again.
+ * The node to which a `Leg` sends its stream: a peer, or this node itself. Frames to a peer travel on a lane,
+ * an ordered channel with a limited send queue. If the lane is full, `open()`, `data()`, `end()` and
+ * `abort()` do nothing and return false. `leg.writable()` is called when the lane accepts frames again.
  */
 export interface OwnerNode {
   readonly nodeId: string;
-  /** Gives the leg its number and opens the stream. */
+  /** Opens the stream and stores its id in `leg.number`. */
   open(leg: Leg, opening: Opening): boolean;
   data(leg: Leg, payload: Bytes): boolean;
   end(leg: Leg, ending: Ending): boolean;
@@ -23,7 +22,7 @@ export interface OwnerNode {
 
 /** The call to which a leg belongs. */
 export interface LegHost {
-  /** Called when the leg may have room for more data, and when its clients have consumed more data. */
+  /** Called when credit arrives or the send queue has room again, so the next chunk may now fit. */
   changed(): void;
   /** Called once for each connection, with its outcome. */
   settled(connectionId: string, result: Omit<Settlement, "stream" | "target">): void;

@@ -5,13 +5,13 @@ import type { LocalStreams } from "./local_streams.ts";
 import { Receiver, type Upstream } from "./receiver.ts";
 
 /**
- * Takes the place of a `StreamPeer` for streams from this node to its own connections. It calls the receiver
- * directly instead of sending frames.
+ * Carries streams from this node to its own connections. Has the same role as a `StreamPeer`, but calls the
+ * `Receiver` directly instead of sending frames.
  */
 export class LocalPeer implements OwnerNode, Upstream {
   readonly nodeId: string;
   readonly #local: LocalStreams;
-  /** The streams in flight, keyed by leg number. */
+  /** The streams in flight, keyed by `leg.number`. */
   readonly #streams = new Map<number, { readonly leg: Leg; readonly receiver: Receiver }>();
   #nextNumber = 0;
 

@@ -20,8 +20,8 @@ export class OutgoingStream extends WritableStream<StreamData> {
     let arrival: Promise<void> | undefined;
     super({
       async start(controller) {
-        // Listens to the signal, because `abort()` below is only called after the current write has ended,
-        // which may take long.
+        // The signal reports an abort immediately. `abort()` below runs only after the current write has
+        // ended, which may take a long time.
         const { signal } = controller as Controller;
         signal.addEventListener("abort", () => call.abort(signal.reason), { once: true });
         await call.open();
@@ -41,7 +41,10 @@ export class OutgoingStream extends WritableStream<StreamData> {
     this.#connectionId = connectionId;
   }
 
-  /** Resolves when the stream has ended. Rejects with `aborted` if the application has aborted the stream. */
+  /**
+   * Resolves when the stream has ended. Rejects with `aborted` if the application has aborted the stream, and
+   * with `malformed` if the data are invalid or their length differs from `totalBytes`.
+   */
   get result(): Promise<StreamResult> {
     return this.#call.results.then((results) => results.get(this.#connectionId) as StreamResult);
   }

@@ -6,8 +6,8 @@ import type { Unsubscribe } from "../lib/events.ts";
 import { weightOf } from "./contract.ts";
 
 /**
- * The maximum number of stream bytes in one outbox, including the per-chunk overhead. Limits how long a
- * message to the same client waits behind stream data.
+ * The outlet pauses once this many stream bytes are in the outbox, including the per-chunk overhead. This
+ * limits how long a message to the same client waits behind stream data.
  */
 const OUTLET_BYTES = 131_072;
 
@@ -23,7 +23,7 @@ export interface Item {
   readonly done: (outcome: SendOutcome) => void;
 }
 
-/** A framed stream. Each method handles one kind of frame from its SDK client. */
+/** Handles the frames that an SDK client sends about one stream. */
 export interface ClientStream {
   credited(bytes: number, chunks: number): void;
   cancelled(reason: string): void;
@@ -122,8 +122,8 @@ export class Outlet {
       done(outcome);
       this.#pump();
     };
-    // These items have no deadline and bypass the outbox's size limit, because the outlet enforces its own
-    // limit.
+    // Stream data have no deadline. They bypass the outbox's size limit, because `OUTLET_BYTES` already
+    // limits them.
     if (message) this.outbox.sendMessage(data, bytes, sent, Infinity, false);
     else this.outbox.send(data as Bytes, bytes, sent, Infinity, false);
   }

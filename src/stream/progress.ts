@@ -28,7 +28,10 @@ export class Progress {
     this.#rate = new Rate(clock.now());
   }
 
-  /** Sets how much has arrived in total. All calls in one turn of the event loop lead to a single report. */
+  /**
+   * Sets how much has arrived in total. The report is made in a microtask, so synchronous calls share one
+   * report.
+   */
   reached(bytes: number, chunks: number): void {
     if (this.#over || (bytes <= this.#latest.bytes && chunks <= this.#latest.chunks)) return;
     const now = this.#clock.now();

@@ -21,7 +21,7 @@ import {
 /** Credit is sent when the clients have consumed 1/8 of the window since the last credit. */
 const CREDIT_SHARE = 8;
 
-/** Reports to the caller of a stream. */
+/** Sends credit and outcomes back to the node that sends the stream. */
 export interface Upstream {
   credit(credit: Credit): void;
   /** Called once for each connection, with its outcome. */
@@ -42,18 +42,18 @@ export class Receiver implements TargetHost {
   readonly #targets: Target[] = [];
   /** How many targets have no outcome yet. */
   #open = 0;
-  /** Collects the chunks while there is a `MessageTarget`. */
+  /** Collects the chunks for the clients that get the stream as one message. */
   #assembly: Assembly | undefined;
   /** How much memory is reserved for the collected chunks. */
   #assemblyBytesMax = 0;
   /** Whether there is a `ChunksTarget`. */
   #inChunks = false;
   /**
-   * The checksum of what has arrived. Undefined if all targets are framed, because SDK clients compute the
-   * checksum themselves.
+   * The checksum of what has arrived. Undefined if all clients get `delivery: "framed"`, because they verify
+   * the checksum themselves.
    */
   #checksum: Checksum | undefined;
-  /** The stream number that SDK clients see, or -1 while no target is an SDK client. */
+  /** The stream number that SDK clients see, or -1 until the first `FramedTarget` is created. */
   #clientStream = -1;
   #windowBytes = WINDOW_BYTES_FIRST;
   /** The bytes reserved for this stream in the memory budget that all clients share. */
@@ -63,9 +63,7 @@ export class Receiver implements TargetHost {
   #creditedBytes = 0;
   #creditedChunks = 0;
   #creditTimer: Timer | undefined;
-  /**
-   * The bytes that the slowest target had consumed at the last search. A lower bound for all active targets.
-   */
+  /** The lowest `Target.bytes` that `#slowest()` last found. No active target has consumed less. */
   #leastBytes = 0;
   /**
    * The index in `#targets` at which the next search for the slowest target begins. All targets before it
@@ -93,11 +91,11 @@ export class Receiver implements TargetHost {
         target.over("backpressure", "the node has no memory left for another stream (clientBytesMax)");
       }
     }
-    // To free memory, `makeRoom()` may have closed all connections of this stream.
+    // Checks `#open` again, because the code above ends all targets if there is not enough memory.
     if (this.#open > 0) {
       this.#reserve(needed);
-      // If all clients get the stream as one message, this node collects the stream and does not wait for the
-      // clients. So the window can be large from the start.
+      // If all clients get the stream as one message, this node buffers the whole stream anyway. So the
+      // window can be large from the start.
       if (!streams) this.#windowBytes = this.#wholeWindowBytes;
       if (gathers) {
         this.#assembly = new Assembly(this.#opening.totalBytes);
@@ -167,7 +165,8 @@ export class Receiver implements TargetHost {
 
   /** Ends the stream early, because the caller has given up or its session has ended. */
   abort(abortion: Abortion): void {
-    // A caller on this node reports the latest credit as the number of bytes that have arrived.
+    // Sends the pending credit now. If the stream comes from this node, the byte count in its result is taken
+    // from the last credit.
     if (this.#creditTimer !== undefined) this.#credit();
     for (const target of this.#targets) if (!target.ended) target.abort(abortion);
   }
@@ -177,7 +176,7 @@ export class Receiver implements TargetHost {
   progressed(): void {
     const slowest = this.#slowest();
     if (slowest === undefined || !this.#isCreditDue(slowest)) return;
-    // Sends one credit for all chunks of this turn. A credit for each chunk would double the system calls.
+    // Sends one credit per turn of the event loop. A credit for each chunk would double the system calls.
     this.#creditTimer ??= this.#local.clock.timer(0, () => {
       this.#creditTimer = undefined;
       this.#credit();
@@ -251,7 +250,8 @@ export class Receiver implements TargetHost {
       stallTimeoutMs,
     });
     this.#targets.push(target);
-    // The constructor sends the first frame. If that has failed, the target has already ended.
+    // A `FramedTarget` sends its `open` frame in its constructor. If that write has failed, the target has
+    // already ended.
     if (!target.ended) target.watch = this.#local.stallWatch.watch(target);
   }
 
@@ -402,9 +402,8 @@ export class Receiver implements TargetHost {
   }
 
   /**
-   * Must be called when the received data differ from the sent data. Ends this stream, but not the session,
-   * because the link never changes bytes. The likely cause is that the application changed the bytes after
-   * its source had yielded them.
+   * Aborts a stream whose data differ from what was sent. The session with the peer stays open: data are not
+   * corrupted in transit, so the application has probably modified a buffer after its source yielded it.
    */
   #corrupted(what: string): void {
     const cause = "were the bytes changed after the source had yielded them?";

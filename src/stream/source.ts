@@ -1,4 +1,4 @@
-/** Turns everything that a call may send as a stream into a `ReadableStream`. */
+/** Converts each kind of `StreamSource` into a `ReadableStream`. */
 import { type FlotillaError, shown } from "../lib/errors.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import { invalid } from "./checks.ts";
@@ -26,7 +26,7 @@ export interface OpenedSource extends Pick<StreamOptions, "totalBytes" | "messag
   readonly readable: ReadableStream<StreamData>;
 }
 
-/** The part of Node's `Readable` that is needed in addition to the iterator. */
+/** The methods of a Node.js `Readable` that `from()` calls. */
 interface NodeStream {
   on(event: "error", listener: () => void): void;
   destroy(): void;
@@ -37,7 +37,7 @@ interface NodeStream {
  * source that something else already reads.
  */
 export function openSource(source: StreamSource): OpenedSource {
-  // Text is iterable, but would be sent character by character.
+  // Wraps a string in an array, because iterating over the string would yield one character at a time.
   if (typeof source === "string") {
     return { readable: from([source]), totalBytes: utf8Length(source), messageType: "text" };
   }
@@ -74,7 +74,7 @@ function from(source: AsyncIterable<StreamData> | Iterable<StreamData>): Readabl
       else controller.enqueue(await value);
     },
     async cancel() {
-      // Does not call the iterator's `return()`, which would wait until the stream yields something.
+      // For a Node.js stream, the iterator's `return()` would wait for the next data. `destroy()` does not.
       if (nodeStream !== undefined) nodeStream.destroy();
       else await iterator.return?.();
     },

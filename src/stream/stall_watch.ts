@@ -30,9 +30,9 @@ interface Entry {
 }
 
 /**
- * Notices when sources and clients make no progress. It checks them a few times within their time limit, so
- * that it has no work to do for each piece of data. It counts checks instead of measuring time, so that a
- * node that was suspended can first handle what has arrived during the suspension.
+ * Detects sources and clients that make no progress. Polls each one a few times per timeout, which avoids
+ * resetting a timer for every chunk. Counts polls instead of elapsed time, so that a process that was
+ * suspended does not report stalls before it has read its pending input.
  */
 export class StallWatch {
   readonly #clock: Clock;

@@ -70,8 +70,8 @@ export class StreamPeer implements OwnerNode, Upstream {
 
   open(leg: Leg, opening: Opening): boolean {
     const number = this.#nextNumber;
-    // The peer expects consecutive numbers. If the lane refuses this frame, it may still accept a shorter
-    // frame of another leg. So the number is only used up when the lane has accepted a frame.
+    // The peer expects `open` frames with consecutive stream numbers. If this frame is refused, another
+    // stream may open first, so the counter advances only after a successful send.
     if (!this.#send(leg, encodeOpen(number, opening))) return false;
     this.#nextNumber = (number + 1) >>> 0;
     leg.number = number;
@@ -101,7 +101,7 @@ export class StreamPeer implements OwnerNode, Upstream {
   writable(): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    // A leg that finds the lane full again is queued behind the legs that have not retried yet.
+    // A leg that finds the lane full again is added back to `#waiting`.
     for (const leg of waiting) leg.writable();
   }
 
@@ -139,9 +139,8 @@ export class StreamPeer implements OwnerNode, Upstream {
 
   #tell(): void {
     this.#isTellScheduled = false;
-    // Sends outcomes before credits. The first credit tells the caller that the stream is open. From then on,
-    // the caller no longer searches for a connection that has moved to another node, and `not-found` is
-    // final.
+    // A `not-found` outcome must arrive before the first credit, which tells the caller that the stream is
+    // open. The caller looks for a missing connection on other nodes only while the stream is opening.
     if (this.#settlements.length > 0) this.#tellSettled();
     const credits = this.#credits;
     this.#credits = new Map();

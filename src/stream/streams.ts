@@ -29,11 +29,11 @@ import { StreamPeer } from "./stream_peer.ts";
 export interface StreamsContext {
   readonly links: Pick<Links, "register" | "nodeId">;
   /**
-   * The directory must be registered with the links before the streams, so that it learns first that a
-   * session is lost.
+   * Must be registered with `links` before `ClusterStreams` is created, so that the directory handles a lost
+   * session first.
    */
   readonly directory: Pick<Directory, "isStarted" | "lookup" | "resolve" | "outbox">;
-  /** The memory budget shared by all clients of this node. */
+  /** The memory budget shared by all streams to this node's clients. */
   readonly memory: ClientMemory;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -74,7 +74,7 @@ export class ClusterStreams implements LinkService {
   readonly #directory: Pick<Directory, "isStarted">;
   #stopped = false;
 
-  /** Registers itself with the links, so it must be created before they start. */
+  /** Calls `links.register()`, so it must run before `links` is started. */
   constructor({ links, directory, memory, clock, logger, options }: StreamsContext) {
     this.#logger = logger;
     this.#directory = directory;

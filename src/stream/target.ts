@@ -85,9 +85,7 @@ export abstract class Target implements Watched, Consumer {
     this.ending = ending;
   }
 
-  /**
-   * Ends the stream early, because its caller has given up or the session with the caller's node has ended.
-   */
+  /** Ends the stream early, because the sending node has given up or was lost, or the data are corrupt. */
   abort(abortion: Abortion): void {
     this.tellAborted(abortion);
     this.over("closed", abortion.reason);
@@ -172,8 +170,8 @@ export class ChunksTarget extends Target {
 }
 
 /**
- * Implements `delivery: "message"`: sends the whole stream as one message. The receiver collects the chunks,
- * once for all targets of this kind.
+ * Implements `delivery: "message"`: sends the whole stream as one message. The `Receiver` assembles the
+ * message, and all its `MessageTarget`s share that copy.
  */
 export class MessageTarget extends Target {
   #delivered = false;
@@ -182,7 +180,10 @@ export class MessageTarget extends Target {
     return this.#delivered ? this : { bytes: 0, chunks: 0 };
   }
 
-  /** Counts the chunk as consumed immediately, because the receiver reserves memory for the whole message. */
+  /**
+   * Counts the chunk as consumed, although it is only buffered. The client gets nothing before the end of the
+   * stream, so credit cannot wait for the client.
+   */
   override data({ payload }: Chunk): void {
     this.bytes += payload.byteLength;
     this.chunks++;
@@ -232,7 +233,7 @@ export class FramedTarget extends Target {
    */
   override mark(): number | undefined {
     if (!this.feed.idle) return super.mark();
-    // Both bytes and chunks count as progress. The chunks matter when all of them are tiny or empty.
+    // An increase in either count is progress.
     const taken = this.bytes + this.chunks;
     const isWaiting = taken < this.sentBytes + this.#sentChunks || this.ending !== undefined;
     return isWaiting ? taken : undefined;
@@ -295,7 +296,8 @@ export class FramedTarget extends Target {
   }
 
   #tellMemory(): void {
-    // The client must also confirm the end, so the stream keeps its memory until then.
+    // Counts the `end` frame as one unread byte, so that a client that never confirms the end counts as slow
+    // and its memory can be reclaimed.
     const isEnding = this.ending !== undefined;
     this.memory.progressed(this, this.bytes, this.sentBytes + Number(isEnding));
   }

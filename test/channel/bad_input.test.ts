@@ -28,7 +28,7 @@ describe("a client", () => {
     client.close();
   });
 
-  test("a name with a lone surrogate does not reach the channel that has U+FFFD in its place", async () => {
+  test("a channel name with a lone surrogate is rejected, not treated as if the surrogate were U+FFFD", async () => {
     await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
     await using client = await connect(`${node.url}/ws`, { logger: silentLogger });
     const [valid, broken] = [client.channel("😀\ufffd"), client.channel("😀\ud83d")];
@@ -119,7 +119,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client that floods the node with members() gets one list per turn, and none after it disconnects", async () => {
+  test("a client that floods the node with members() gets one reply per turn of the event loop, and none after it disconnects", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

@@ -119,7 +119,7 @@ describe("channels", () => {
     expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
   });
 
-  test("an SDK client learns of its removal even while its messages are dropped because it is slow", async () => {
+  test("a slow SDK client learns of its removal from a channel even while the node drops messages to it", async () => {
     await using it = await world({ slowConsumer: "drop" });
     const { sim, a } = it;
     const bob = a.connectSdk("bob", 0);
@@ -426,7 +426,7 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
-  test("a user has 5 s to reconnect, even if the node of an older connection goes down in the meantime", async () => {
+  test("a user has 5 s to reconnect, even if a node that had another of the user's connections goes down in the meantime", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
     const left: unknown[] = [];
@@ -573,7 +573,7 @@ describe("members", () => {
 });
 
 describe("users", () => {
-  test("a node that has just started closes the connections that a user has on other nodes", async () => {
+  test("user().close() on a node that has just started closes the user's connections on other nodes", async () => {
     await using it = await world();
     const { sim, a } = it;
     a.connect("1", Infinity, { userId: "ann" });
@@ -650,7 +650,7 @@ describe("a node that does not answer", () => {
     expect(bob.received).toEqual(["hi"]);
   });
 
-  test("add() succeeds as soon as a silent node is down, even if that takes longer than deliveryTimeoutMs", async () => {
+  test("add() waits until an unresponsive node is declared down and then succeeds, even after deliveryTimeoutMs", async () => {
     await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
@@ -720,7 +720,7 @@ describe("a node that does not answer", () => {
 });
 
 describe("a client that moves to another node with the same connectionId", () => {
-  /** Alice is in a room on node a. Then she connects to node b, and a learns that 200 ms later. */
+  /** Alice is in a room on node a. Then she connects to node b. Node a learns of the move 200 ms later. */
   async function moving(): Promise<World & { readonly events: string[] }> {
     const it = await world(ROOMS);
     const { sim, a, b, c } = it;
@@ -735,7 +735,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     return { ...it, events };
   }
 
-  test("a client that has just moved does not leave and join again when its old node removes it from a room", async () => {
+  test("no `leave` or `join` is emitted if a moving client's new node adds it to a room while its old node removes it", async () => {
     await using it = await moving();
     const { sim, a, b, events } = it;
     const joined = b.cluster.channel("room:1").add("alice");

@@ -80,7 +80,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     expect(await carl.page.getByText("only for ann").count()).toBe(0);
   }, PATIENCE_MS);
 
-  test("a message reaches only the users in the same room, who also see who leaves", async () => {
+  test("users see who leaves their room, and get no messages from other rooms", async () => {
     await choose(carl, "kitchen");
     await shows(ann, "carl has left");
     expect(await ann.page.locator("#people button").allTextContents()).toEqual(["everybody", "bob"]);

@@ -198,7 +198,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a new client handles a buffered removal before a later reply to subscribe()", async () => {
+  test("a client that has just connected handles a removal from a channel and a reply to subscribe() in order of arrival", async () => {
     decide = () => true;
     // The client holds back its first events until this clock advances.
     const clock = new SimClock();
@@ -208,7 +208,7 @@ describe("SDK clients in channels", () => {
     await room.remove(client.connectionId);
     const subscribed = codeOf(client.channel("held").subscribe());
     await until("the subscription", async () => (await b.cluster.channel("held").members()).length === 1);
-    // During this round trip, the reply reaches the client.
+    // This round trip gives the reply to `subscribe()` time to reach the client.
     await b.cluster.channel("held").members();
     await clock.advance(1);
     expect(await subscribed).toBe("unauthorized");
@@ -304,7 +304,7 @@ test("onMessage gets the identity of the client", async () => {
   ann.close();
 });
 
-test("an SDK client is subscribed again after authorize has failed once during a renewal", async () => {
+test("an SDK client reconnects and resubscribes if authorize throws while its credentials are renewed", async () => {
   let lifetimeMs = 1_000;
   let asked = 0;
   await using node = await serveNode({ nodeId: "c", dev: true, raft: false, logger: silentLogger }, {

@@ -23,7 +23,7 @@ interface Subscriber {
   readonly connectionId: string;
   readonly node: SimClusterNode;
   readonly sink: FakeSink;
-  /** By channel: the number of the last publication before the current subscription began. */
+  /** For each channel, the sequence number of the last publication before the current subscription began. */
   readonly channels: Map<string, number>;
   connected: boolean;
   /**

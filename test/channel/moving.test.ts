@@ -26,7 +26,7 @@ test.each<[string, (cluster: Cluster, text: string) => Promise<Published>]>([
   // Node a takes no clients, so the clients of b can only move to c.
   await a.cluster.drain();
   const options = { logger: silentLogger };
-  // Because of this client, node c gets all publications from the beginning.
+  // Gives node c a subscriber, so that publications are sent to c even before `client` moves there.
   await using _otherTab = await connect(`${c.url}/ws`, options);
   await using client = await connect(`${b.url}/ws`, options);
   await until("two members", async () => (await a.cluster.channel("news").members()).length === 2);

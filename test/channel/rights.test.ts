@@ -114,7 +114,7 @@ describe("a client", () => {
     expect([await it.sim.settle(first), await it.members("news")]).toEqual(["handler-failed", ["alice"]]);
   });
 
-  test("a pending request does not resubscribe a removed client with a right granted before the removal", async () => {
+  test("a pending subscribe request cannot use a right that was granted before the client was removed from the channel", async () => {
     const maySee = Promise.withResolvers<boolean>();
     const mayReturn = Promise.withResolvers<boolean>();
     const answers = [true];
@@ -200,7 +200,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("a refusal of renewed credentials that arrives after a disconnect does not affect the client's next connection", async () => {
+  test("if authorize refuses a channel after the client has disconnected, the client's next connection is not affected", async () => {
     const answers = [Promise.resolve(true)];
     await using it = await world(() => answers.shift() ?? Promise.resolve(false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -278,7 +278,7 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
-  test("a client cannot postpone a refusal indefinitely by saving up credential renewal requests", async () => {
+  test("a client cannot keep a subscription by renewing its credentials faster than authorize can refuse it", async () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -320,7 +320,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("a client that loses the presence right is removed, even if its previous credentials listed the channel", async () => {
+  test("a client that loses the presence right is removed from the channel, even if its previous credentials listed that channel", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
@@ -330,7 +330,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a client that loses the presence right is removed, even if it has subscribed again without presence", async () => {
+  test("a client that loses the presence right is removed from the channel, even if it has subscribed again without presence", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.channels.subscribe("room:1", true));

@@ -29,9 +29,7 @@ const pageFor = (port: number): string =>
   socket.onclose = ({ code }) => show("closed " + code);
 </script>`;
 
-/**
- * Starts a server with the routes of `more` and with `/page`, a page that connects to the node on `nodePort`.
- */
+/** Serves `/page`, which connects to the node on `nodePort`. `more` adds further routes. */
 async function servePage(port: number, nodePort: number, more?: HonoApp<ServerBindings>): Promise<Listener> {
   const app = new Hono<ServerBindings>().get("/page", (c) => c.html(pageFor(nodePort)));
   return await listen({ port, fetch: (more === undefined ? app : app.route("/", more)).fetch });

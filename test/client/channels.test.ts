@@ -133,7 +133,7 @@ test("a client that begins to listen for members does not get the event `subscri
   client.close();
 });
 
-test("a client unsubscribes after subscribe() has failed, in case a second pending request succeeds", async () => {
+test("a client unsubscribes after subscribe() has failed, because another subscribe request in flight may still succeed", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const subscribed = codeOf(room.subscribe());
@@ -201,7 +201,7 @@ test("a notice of missed publications does not emit `subscribed` while the subsc
   client.close();
 });
 
-test("the result of members() agrees with the events that arrive in the same turn as the reply", async () => {
+test("the result of members() reflects the joins and leaves that arrive together with the node's reply", async () => {
   const { client, socket } = await connected();
   const member = (connectionId: string, userId: string | null): Member => (
     { connectionId, userId, info: null, nodeId: "n1", joinedAt: 0 }

@@ -226,7 +226,7 @@ describe("a client that has reconnected", () => {
     }
   }
 
-  test("a client sends the messages and requests of its callback `onConnect` first, and then the queued messages", async () => {
+  test("messages and requests sent from `onConnect` go out before the client's queued messages", async () => {
     const node = new AnsweringNode();
     const onConnect = async ({ send, request }: NewConnection): Promise<void> => {
       send("hello");

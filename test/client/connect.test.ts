@@ -217,7 +217,7 @@ describe("query", () => {
   });
 });
 
-test("a client still follows redirects after another node has refused it many times", async () => {
+test("a client keeps following a redirect even if the target node has refused the connection many times", async () => {
   let refusals = 0;
   const node = new FakeNode((socket) => {
     if (node.sockets.length === 1) return welcome(socket);

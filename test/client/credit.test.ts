@@ -148,7 +148,7 @@ describe("credits", () => {
     const payloads = Array.from({ length: 16 }, () => pattern(64 * KIB));
     for (const payload of payloads) socket.data(1, payload);
     await settled();
-    // The target has accepted only one chunk of 64 KiB. A credit is sent for every 128 KiB.
+    // The pipe has read only one chunk of 64 KiB, and the first credit is not due until 128 KiB.
     expect(bytesOf(socket)).toEqual([]);
     release();
     socket.end(1, ...payloads);

@@ -17,10 +17,7 @@ import { until } from "../support/until.ts";
 const PATIENCE_MS = 60_000;
 const STREAM_BYTES = 300_001;
 
-/**
- * A page that connects to the node named in the query of its URL, stores all events in `happened`, and can
- * send numbers.
- */
+/** A page that connects to the URL in its query parameter `to`, and records events in `happened`. */
 const PAGE = `<!doctype html>
 <meta charset="utf-8"><link rel="icon" href="data:,"><title>Flotilla</title>
 <script type="module">

@@ -45,7 +45,7 @@ describe("a client with a real socket", () => {
     expect(heard).toEqual(Array.from({ length: 50 }, (_, index) => `greeting ${index}`));
   });
 
-  test("a client receives 20 streams and messages at the same time", async () => {
+  test("a client receives 20 concurrent streams while it also receives messages", async () => {
     await using client = await connect(node.urlOf());
     const streams: IncomingStream[] = [];
     const heard: (string | Bytes)[] = [];

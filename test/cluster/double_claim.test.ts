@@ -56,8 +56,8 @@ async function expectQuiet(sim: SimCluster): Promise<void> {
   const [repairsBefore, bytesBefore] = [repairs(), bytes()];
   await sim.clock.advance(10_000);
   expect(repairs()).toBe(repairsBefore);
-  // In 10 s, heartbeats and pings need less than 20,000 bytes. Sending a thousand routes again would need
-  // far more.
+  // In 10 s, heartbeats and pings need less than 20,000 bytes. Resending the directory entries of a thousand
+  // connections would need far more.
   expect(bytes() - bytesBefore).toBeLessThan(20_000);
 }
 
@@ -121,7 +121,7 @@ describe("a connectionId that several clients use", () => {
     await sim.stop();
   });
 
-  test("when another client with the same id connects to the same node, only the newer socket stays open", async () => {
+  test("when two clients with the same id connect to the same node, only the newer socket stays open", async () => {
     const sim = await threeNodes(10);
     const [a, b] = sim.nodes as [typeof sim.nodes[0], typeof sim.nodes[0]];
     const [before, after] = [a.connect("alice"), a.connect("alice")];

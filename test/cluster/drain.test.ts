@@ -111,7 +111,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("shutdown is fast if all nodes share one public URL, although clients arrive on other nodes than intended", async () => {
+  test("shutdown is fast even if a load balancer routes redirected clients to a different node than intended", async () => {
     const sim = new SimCluster(79);
     const crowd = new Crowd(sim);
     crowd.balancedTo = "c";
@@ -504,8 +504,8 @@ describe("streams to clients of a leaving node", () => {
     const slow = crowd.connect(a, "slow");
     slow.bytesPerMs = 100;
     const deaf = a.connectSdk("deaf");
-    // Shutdown waits until 90% of a batch have moved. These 20 clients are enough for that, so the shutdown
-    // does not wait for the client that ignores the redirect.
+    // Shutdown waits until 90% of a batch have moved. These 20 clients make up that share, so `deaf`, which
+    // ignores the redirect, does not delay the batch.
     for (let index = 0; index < 20; index++) crowd.connect(a, `quick-${index}`);
     await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("slow") === "a", 5_000);
     const readable = new ReadableStream({

@@ -87,7 +87,7 @@ describe("registering a connection", () => {
     },
   );
 
-  test("registerConnection() rejects values that are not ids, and ids, endpoints and tags of ten megabytes", async () => {
+  test("registerConnection() rejects an invalid id, and any id, endpoint or tag that is ten megabytes long", async () => {
     const sim = new SimCluster(4);
     const a = await sim.node("a");
     for (const id of [...BAD_NAMES, ...HUGE_NAMES]) {

@@ -6,6 +6,6 @@ test("a node frees the long replies that it cannot send to a client that never r
   const [command, args] = commandFor("node", `${ROOT}/test/cluster/reply_memory.ts`, []);
   await using child = startChild(command, ["--expose-gc", ...args]);
   const [, kept] = await child.waitFor(/(\d+) replies/);
-  // The outbox accepts about a third of the replies as a burst.
+  // About a third of the 100 replies stay in memory, because the outbox lets a burst exceed its queue limit.
   expect(Number(kept)).toBeLessThan(50);
 }, 30_000);

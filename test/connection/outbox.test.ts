@@ -101,7 +101,7 @@ describe("an outbox", () => {
     expect(fixture.outbox.open).toBe(false);
   });
 
-  test("an outbox does not throw when `bufferedBytes` and `close()` of the sink throw", () => {
+  test("an outbox catches errors from the socket's `bufferedBytes` and `close()`", () => {
     const thrown = (): never => {
       throw new Error("this sink is broken");
     };
@@ -123,7 +123,7 @@ describe("an outbox", () => {
     expect(outcomes.length).toBe(3);
   });
 
-  test("an outbox treats a sink as closed if its send() throws", () => {
+  test("an outbox treats a socket as closed if the socket's send() throws", () => {
     const fixture = new Fixture(0);
     fixture.sink.send = () => {
       throw new Error("a bug of the application's");
@@ -273,7 +273,7 @@ describe("a replaced connection", () => {
     expect(outcomes).toEqual(["closed", "delivered"]);
   });
 
-  test("a replaced connection loses the messages in the socket's buffer if the socket closes first", () => {
+  test("a replaced connection loses the messages that are still in the socket's buffer when the socket closes", () => {
     const clock = new SimClock();
     const outboxes = new Outboxes(clock);
     const [first, second] = [new FakeSink(clock, 0), new FakeSink(clock)];

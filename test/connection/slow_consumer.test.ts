@@ -95,7 +95,7 @@ describe("a burst of messages in one turn", () => {
       const fixture = new Fixture(0, options);
       for (let index = 0; index < count; index++) fixture.send("x".repeat(300));
       fixture.send("behind it");
-      // The socket sends one message in each turn, so the client is not too slow.
+      // From now on the client reads one message per millisecond, so it is not too slow.
       fixture.sink.bytesPerMs = 300;
       await fixture.clock.advance(2);
       fixture.send("in a later turn");

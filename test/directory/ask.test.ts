@@ -9,7 +9,7 @@ import { agree, DETAILS, type Node, type World, world } from "./nodes.ts";
 
 /**
  * Returns connected nodes. The first node announces its connections only after the test calls `letGo()`.
- * Until then it only answers questions about them.
+ * Until then it only answers its peers' queries about them.
  */
 async function withLateAnnouncements(): Promise<{ it: World; a: Node; b: Node; letGo: () => void }> {
   const it = world([0, 0, 0]);
@@ -21,7 +21,7 @@ async function withLateAnnouncements(): Promise<{ it: World; a: Node; b: Node; l
   return { it, a, b, letGo: () => sessions.forEach((session) => session.pendingBytes = () => 0) };
 }
 
-/** Counts the questions that `from` sends to `to`. */
+/** Counts the `ask` frames (queries for a connection's owner) that `from` sends to `to`. */
 function countQuestions(from: Node, to: Node): { asked: number } {
   const count = { asked: 0 };
   (from.links.session(to.nodeId) as FakeSession).tamper = (frame) => {

@@ -6,7 +6,9 @@ import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import type { FakeSession } from "../support/fake_links.ts";
 import { agree, type Node, type World, world } from "./nodes.ts";
 
-/** Returns true if all nodes name the same owner for each id, and no other node has the connection. */
+/**
+ * Returns true if all nodes agree on the owner of each id, and only the owner has a connection with that id.
+ */
 function settled({ nodes }: World, ids: readonly string[]): boolean {
   return ids.every((id) => {
     const owners = new Set(nodes.map(({ directory }) => directory.lookup(id)?.nodeId));
@@ -73,7 +75,7 @@ describe("several nodes that claim one id", () => {
     await staysQuiet(it);
   });
 
-  test("if two claims have equal stamps, the claim of the higher nodeId wins", async () => {
+  test("if two nodes claim an id with equal timestamps, the higher nodeId wins", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -106,7 +108,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("a new claim wins against a removed claim, even on nodes that have not learnt of the removal", async () => {
+  test("when an id is unregistered and then registered on another node, the new owner wins even on nodes that missed the removal", async () => {
     const it = world([30_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -136,7 +138,7 @@ describe("several nodes that claim one id", () => {
     expect(a.directory.lookup("x")?.nodeId).toBe("b");
   });
 
-  test("a client's new node becomes the owner even if the old node's clock is two days ahead, and stamps of other ids are unaffected", async () => {
+  test("a client's new node becomes the owner even if the old node's clock is two days ahead, and the timestamps of other ids are unaffected", async () => {
     const it = world([172_800_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -152,7 +154,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("a claim with the maximum stamp beats a later register(), and the lost connection is reported only after register() has returned", async () => {
+  test("register() loses an id that a peer has claimed with the maximum timestamp, and onLost() fires only after register() has returned", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();

@@ -123,7 +123,7 @@ describe("snapshots", () => {
 });
 
 describe("falling behind", () => {
-  test("a peer that received nothing for a short time gets the missing changes from the log, without a snapshot", async () => {
+  test("a peer that received nothing for a short time catches up from the owner's change log, without a snapshot", async () => {
     const it = world([0, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();

@@ -80,7 +80,7 @@ describe("details", () => {
     expect(decodeDetails(encodeDetails(sent))).toEqual(sent);
   });
 
-  test("lone surrogates do not make tags of the maximum length too long for a peer", () => {
+  test("tags of the maximum length can be decoded even if they contain lone surrogates", () => {
     const rest = "x".repeat(TAGS_CHARS_MAX - 8);
     const sent = { ...DETAILS, tags: { "\ud83d": "\ud83d", rest } };
     checkDetails("ann", sent);

@@ -139,7 +139,7 @@ check("a client without the SDK gets a model's answer word by word with the deli
   await expectAllWords(alice.heard);
 });
 
-/** Returns a list to which the words of the next stream are added as they arrive. */
+/** Returns a list that collects the words streamed to `client` as they arrive. */
 function wordsOf(client: FlotillaClient): string[] {
   const heard: string[] = [];
   client.on("stream", async (stream) => {

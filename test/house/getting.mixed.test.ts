@@ -34,8 +34,8 @@ const TEST_TIMEOUT_MS = 60_000;
 const INSTALL_TIMEOUT_MS = 120_000;
 
 /**
- * How long a test with a page may take. This must be less than the default `heartbeatTimeoutMs` of 25 s.
- * After that time, a page replaces a dead connection anyway, so a test could pass for the wrong reason.
+ * How long a browser test may take. This must be less than the default `heartbeatTimeoutMs` of 25 s. After
+ * that time, a page replaces a dead connection anyway, so a test could pass for the wrong reason.
  */
 const PAGE_TIMEOUT_MS = 15_000;
 /** A page whose scripts can use the SDK. */

@@ -46,9 +46,9 @@ async function resultsOf(testFile: string, names: readonly string[]): Promise<Re
 }
 
 describe("when all guards are present", () => {
-  // `npm test` runs these tests in the repository anyway, so one of them is enough to show that the copy
-  // works. A test file that cannot be loaded in the copy gives "not run", so it is never mistaken for a test
-  // that detected a missing guard.
+  // `npm test` already runs the guards' tests on the original sources. Running one of them here is enough to
+  // show that the copy of the sources works. A test file that cannot be loaded in the copy gives "not run",
+  // so it is never mistaken for a test that detected a missing guard.
   const controls = full ? GUARDS : GUARDS.slice(0, 1);
   for (const [testFile, guards] of Map.groupBy(controls, ({ testFile }) => testFile)) {
     test(`the tests in ${testFile} pass`, async () => {

@@ -98,7 +98,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "const UNPROVEN_PATHS_MAX = 1_000_000;",
     testFile: "test/transports/ws.test.ts",
     testName:
-      "a WsTransport keeps at most 128 sockets of unverified peers, which do not prevent a genuine node from joining",
+      "a WsTransport keeps at most 128 sockets of unverified peers, and a genuine node can still join at that limit",
   },
   {
     harm: "an outsider learns the names and addresses of all nodes",
@@ -186,7 +186,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/stream/limits.test.ts",
     testName:
-      "a stream to a slow client ends with the outcome `backpressure` when streams to other clients need its memory",
+      "a stream to a slow client ends with the outcome `backpressure` when the node evicts it to free memory for another client's stream",
   },
   {
     harm: "data for many slow clients fill the memory of a node",
@@ -220,7 +220,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "if (wished !== null) return admitted({ connectionId: wished, ownId: true });",
     testFile: "test/server/clients.test.ts",
     testName:
-      "a client that chooses its connectionId with ?id= is closed with 4001 if there is no authentication",
+      "a client that chooses its connectionId with ?id= is closed with 4001 if neither `authenticate` nor `dev` is set",
   },
   {
     harm: "strangers join a cluster without a secret as nodes",
@@ -237,7 +237,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: 'return acceptor.admits(protocol) ? undefined : "this node has another secret";',
     instead: "return undefined;",
     testFile: "test/server/clients.test.ts",
-    testName: "the server refuses unauthenticated peers, and tells only the first one why",
+    testName: "the server refuses peers with a wrong secret, and tells only the first of them the reason",
   },
   {
     harm: "strangers who connect all the time keep the server so busy that no node can join",
@@ -308,7 +308,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "< UNANSWERED_MAX",
     instead: "< Infinity",
     testFile: "test/channel/rights.test.ts",
-    testName: "a client cannot postpone a refusal indefinitely by saving up credential renewal requests",
+    testName:
+      "a client cannot keep a subscription by renewing its credentials faster than authorize can refuse it",
   },
   {
     harm: "one client blocks a node with requests for the members of a large channel",
@@ -317,7 +318,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "this.#members(textOf(data))",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that floods the node with members() gets one list per turn, and none after it disconnects",
+      "a client that floods the node with members() gets one reply per turn of the event loop, and none after it disconnects",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
@@ -391,8 +392,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "this.#waiting.push({ send, bytes });",
     instead: "this.#waiting.unshift({ send, bytes });",
     testFile: "test/client/client.test.ts",
-    testName:
-      "a client sends the messages and requests of its callback `onConnect` first, and then the queued messages",
+    testName: "messages and requests sent from `onConnect` go out before the client's queued messages",
   },
 
   // --- Outcomes ---
@@ -431,7 +431,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "if (false) {",
     testFile: "test/server/sdk_clients.test.ts",
     testName:
-      "a node rejects an old request with `node-lost` if it may have handled the request before and forgotten the reply",
+      "a node rejects a request with `node-lost` if the request is too old to be recognized as a duplicate",
   },
   {
     harm: "the SDK repeats a request at a second node",

@@ -7,14 +7,14 @@ import { exists, filesUnder, type Import, importsOf, mask, resolved, textOf } fr
 
 interface Room {
   readonly room: string;
-  /** The layers of the library ("rooms") from which this room may import. */
+  /** The layers of the library from which this layer may import. */
   readonly may: readonly string[];
   /** Further layers from which this layer may import types only, with `import type`. */
   readonly types?: readonly string[];
   readonly because: string;
 }
 
-/** The rooms of src/raft, from low to high. Each may import from the rooms before it. */
+/** The layers of src/raft, from low to high. Each may import from the layers before it. */
 const RAFT = [
   "raft core",
   "raft state",

@@ -1,6 +1,6 @@
 /**
- * package.json, deno.json and some sources must name the same versions of packages, and export the same
- * modules.
+ * package.json, deno.json and the source files must agree on package versions. package.json and deno.json
+ * must also export the same modules.
  */
 import { describe, expect, test } from "bun:test";
 import { execFileSync } from "node:child_process";
@@ -51,7 +51,7 @@ describe("packages", () => {
     expect(mapped.filter(([name, target]) => target !== wanted(name))).toEqual([]);
   });
 
-  test("sources that load a package from npm name a version that package.json allows", () => {
+  test("every npm package version in a source file is one that package.json allows", () => {
     const allowed: Readonly<Record<string, string>> = {
       ...manifest.dependencies,
       ...manifest.peerDependencies,
@@ -66,7 +66,7 @@ describe("packages", () => {
       .toEqual([]);
   });
 
-  test("sources import optional packages inside `try`, because otherwise webpack fails if such a package is missing", () => {
+  test("source files import optional packages inside `try`, because otherwise webpack fails if such a package is missing", () => {
     const source = filesUnder(["mod.ts", "src", "transports"], [".ts"]).map(textOf).join("");
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;

@@ -79,7 +79,7 @@ describe("a fresh clone", () => {
   }, TEST_TIMEOUT_MS);
 
   test(
-    "examples/node.ts exits with 1 and prints the command to use if Deno lacks permissions and there is no terminal",
+    "examples/node.ts prints the correct command and exits with 1 when Deno lacks permissions and cannot prompt for them",
     async () => {
       await using repository = freshClone();
       const ran = await runChild(programOf("deno"), ["run", "--quiet", "examples/node.ts", "--port", "1"], {

@@ -81,7 +81,7 @@ describe("Deadlines", () => {
     expect(fired).toBe(1);
   });
 
-  test("stop() cancels the timer and returns the pending values in order", async () => {
+  test("stop() cancels the timer and returns the values of the pending deadlines, earliest first", async () => {
     const clock = new SimClock();
     const deadlines = new Deadlines<string>(clock, () => {});
     deadlines.add("b", 20);

@@ -174,7 +174,7 @@ describe("dial", () => {
     await until("the close", () => other.lines.length > 1);
   });
 
-  test("a dialled socket closes when its opened handler throws", async () => {
+  test("a dialled socket closes when its `opened` handler throws", async () => {
     dial(`${listener.url.replace("http", "ws")}/throws`, {
       opened() {
         throw new Error("not now");

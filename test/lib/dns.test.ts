@@ -1,6 +1,4 @@
-/**
- * Looks up names in a DNS server that runs in this test, and in copies of the system's configuration files.
- */
+/** Tests name resolution with a local DNS server and with test versions of `hosts` and `resolv.conf`. */
 import { createSocket } from "node:dgram";
 import dns from "node:dns";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

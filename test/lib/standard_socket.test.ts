@@ -116,7 +116,7 @@ describe("wrapWebSocket", () => {
     expect(lines).toEqual(["close 1006 "]);
   });
 
-  test("a wrapped WebSocket is terminated 5 s after close(); with `sendsAll`, only after 5 s without progress in sending", async () => {
+  test("a wrapped WebSocket is terminated 5 s after close(), unless `sendsAll` is set and its buffer is still draining", async () => {
     for (const sendsAll of [true, false]) {
       const { clock, ws, lines, socket } = wrapped({ drain() {} }, sendsAll);
       socket.send(new Uint8Array(1_000));

@@ -14,7 +14,10 @@ import { met, numbered, numberOf, SimLinks, TEST_PORT } from "../support/sim_lin
 
 const LIMIT_MS = scale(20_000, 300_000);
 
-/** The maximum length of a confirm, in bytes. Hellos and replies are longer: they contain a public key. */
+/**
+ * The maximum length of a handshake's `confirm` message, in bytes. The `hello` and `reply` messages are
+ * longer, because they contain a public key.
+ */
 const CONFIRM_BYTES_MAX = 110;
 
 describe("handshakes", () => {
@@ -111,7 +114,7 @@ describe("handshakes", () => {
       // Just after node a has answered b's hello, it receives a packet that announces node b. This packet makes
       // node a send a hello of its own.
       if (from === "a" && fromA++ === 0) sim.hub.inject("b", "a", Uint8Array.of(PACKET.announce));
-      // Delays the confirms of node b. Confirms are the shortest handshake messages.
+      // Delays node b's `confirm` messages, which are the shortest handshake messages.
       if (from !== "b" || packet.byteLength > CONFIRM_BYTES_MAX) return true;
       const confirm = packet.slice();
       sim.clock.timer(55, () => sim.hub.inject(from, to, confirm));
@@ -198,7 +201,7 @@ describe("a node that has restarted", () => {
     const sim = new SimLinks(5, { faults: { latencyMs: 1 } });
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
-    // The last packets that node b sends before its restart arrive spread over the next seconds.
+    // Delays node b's last packets by up to a few seconds, so that they arrive after b has restarted.
     sim.hub.setFaults({ latencyMs: 200, jitterMs: 3_000 }, "b", "a");
     const session = b.links.session("a");
     for (let index = 0; index < 60; index++) {

@@ -132,7 +132,7 @@ describe("the handshake", () => {
     await sim.stop();
   });
 
-  test("a node counts and ignores garbage of any length", async () => {
+  test("a node drops garbage packets of any length and counts them as malformed", async () => {
     const sim = new SimLinks(6);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

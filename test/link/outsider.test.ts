@@ -241,7 +241,7 @@ describe("an outsider", () => {
     await sim.clock.advance(1);
     expect(cryptoOperations() - before).toBeLessThan(600);
     expect(a.links.stats().dropped.flood).toBeGreaterThan(2_400);
-    // An outsider could record this many hellos of node b over weeks, if b does not restart.
+    // Creates 400 valid `hello` messages from node b. An outsider could record that many if b ran for weeks.
     const keys = await ClusterKeys.derive("test", "only the nodes know");
     const hellos = await Promise.all(Array.from({ length: 400 }, (_, index) => {
       const core = encodeCore({

@@ -285,7 +285,7 @@ describe("received packet numbers", () => {
     LIMIT_MS,
   );
 
-  test("the record of received packet numbers shows whether a number is missing", () => {
+  test("ReceivedNumbers reports whether the received packet numbers have a gap", () => {
     const received = new ReceivedNumbers();
     expect(received.unbroken).toBe(true);
     received.add(1);

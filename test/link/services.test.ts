@@ -92,7 +92,7 @@ describe("errors in the callbacks of a service", () => {
     },
   );
 
-  test("an error in a service's callback `down` does not prevent calls of the other services, and the node can still stop", async () => {
+  test("an error in a service's callback `down` does not keep other services from being notified, and the node can still stop", async () => {
     const sim = new SimLinks(2);
     const [a, b] = [sim.node("a"), sim.node("b")];
     const failing = new Failing("down");
@@ -127,7 +127,7 @@ describe("a service that calls the links from a callback", () => {
     expect(answers).toEqual(["ended"]);
   });
 
-  test("a service can send a long frame in its callback `writable` without being called again and again", async () => {
+  test("a service's `writable` callback is not called in a loop when it tries to send a frame that does not fit into the queue", async () => {
     const sim = new SimLinks(4);
     const options = { laneQueueBytes: 100_000, laneWindowBytes: 10_000 };
     const [a, b] = [sim.node("a", options), sim.node("b", options)];

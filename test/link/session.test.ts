@@ -143,7 +143,7 @@ describe("a session", () => {
     const [a, b] = [sim.node("a", { seal: "never" }), sim.node("b", { seal: "never" })];
     await sim.meet(a, b);
     const session = a.links.session("b");
-    // From now on only short packets arrive, and only the control lane sends short packets.
+    // Drops node a's long packets. The large frames below are lost, but the small control frame gets through.
     sim.hub.tap(({ from, packet }) => from !== "a" || packet.byteLength < 1_000);
     while (session?.send(MESSAGES, TEST_PORT, new Uint8Array(65_536)) === "sent");
     session?.send(STREAMS, TEST_PORT, new Uint8Array(65_536));

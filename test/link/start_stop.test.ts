@@ -106,7 +106,7 @@ describe("links", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("a node's links connect to a restarted peer without a probe if the peer had shut down cleanly", async () => {
+  test("a node accepts a restarted peer without probing the peer's old process if that process shut down cleanly", async () => {
     const sim = new SimLinks(4);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

@@ -133,7 +133,7 @@ function named(what: string, counts: Readonly<Record<string, number>>): Figures 
   return Object.fromEntries(Object.entries(counts).map(([name, count]) => [`${what} ${name}`, count]));
 }
 
-/** Adds up the counts of all episodes, and takes the maximum of measured values. */
+/** Sums each figure over all runs of `episode()`. For names that end in `Ms` or `Max`, takes the maximum. */
 function inAll(episodes: readonly Figures[]): Figures {
   const total: Figures = { episodes: episodes.length };
   for (const { seed: _, ...figures } of episodes) {

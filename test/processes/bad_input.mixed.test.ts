@@ -151,8 +151,7 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
         10_000,
       );
 
-      // The node updates its statistics when its own end of the socket has closed, which can be after the
-      // client's end.
+      // The node may see the socket close later than the client does, and only then updates its statistics.
       await until(
         "the sender of 17 MiB is counted",
         async () => (await stats(node)).rejected["too-large"] > 0,

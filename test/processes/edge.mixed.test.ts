@@ -1,6 +1,6 @@
 /**
- * Cloudflare Workers send messages to the clients of a cluster, although they cannot listen. The Workers run
- * in workerd, Cloudflare's runtime.
+ * Cloudflare Workers cannot listen on a port, but can still send messages to the clients of a cluster. The
+ * Workers run in workerd, Cloudflare's runtime.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";

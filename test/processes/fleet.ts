@@ -26,7 +26,7 @@ export interface FleetOptions {
 
 export class Fleet implements AsyncDisposable {
   readonly workers: readonly Worker[];
-  /** With `proxied`, the proxy in front of each node, in the order of `workers`. Otherwise empty. */
+  /** The proxy in front of each node, in the order of `workers`. Empty unless the option `proxied` is set. */
   readonly proxies: readonly TcpProxy[];
   readonly #folder: string;
 

@@ -22,14 +22,15 @@ export interface WorkerJob {
   readonly perTurn: number;
   readonly turnMs: number;
   readonly firstNumber: number;
-  /** The call duration, in ms, above which a call is logged as late. */
+  /** A call that takes longer than this many milliseconds is logged as late. */
   readonly deadlineMs: number;
   readonly options: Partial<ClusterOptions>;
 }
 
 /**
  * When a node is killed, messages on their way to its client may be lost, although they were reported as
- * delivered. The check for lost messages therefore ignores this many messages before and after the kill.
+ * delivered. The check for lost messages therefore skips the downtime, plus this many messages before the
+ * kill and after the restart.
  */
 const EXCUSED_NUMBERS = 3_000;
 /** Flags that let `liveMemory()` collect garbage. Bun needs none. */
@@ -152,8 +153,8 @@ export class Worker {
 
   /**
    * Kills the node and calls `restart()`. Messages that were still in the operating system's buffers are
-   * lost, although they may have been reported as delivered. `isExcused()` returns true for messages that
-   * were sent shortly before or after the kill.
+   * lost, although they may have been reported as delivered. So `isExcused()` exempts messages from the check
+   * for losses if they were sent between shortly before the kill and shortly after the restart.
    */
   async killWithClient(senders: readonly Worker[], restart: () => Promise<void>): Promise<void> {
     const before = senders.map((sender) => sender.log.highest());

@@ -8,7 +8,7 @@ import { liveMemory } from "../../bench/support/live_memory.ts";
 export interface Held {
   /** Timeouts and intervals that may still fire, set by any module through the global functions. */
   readonly timers: number;
-  /** Listeners on the abort signal that all calls share. */
+  /** The number of listeners on the worker's shared abort signal. */
   readonly listeners: number;
   /** The heap memory after a garbage collection. */
   readonly heapBytes: number;

@@ -1,4 +1,4 @@
-/** Nodes whose brokers start late, or whose broker URL leads to another server. */
+/** Nodes whose brokers start late, or whose broker URL points to the wrong kind of server. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { startUpstashServer } from "../../examples/upstash_server.ts";
 import { startBrokers } from "../support/broker_ways.ts";
@@ -58,7 +58,9 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
     PATIENCE_MS,
   );
 
-  /** The URL of a broker. At first another server (one of `others`) answers there, and later the broker. */
+  /**
+   * The URL of a broker. The wrong kinds of servers (`others`) answer there first, and then the real broker.
+   */
   interface Place {
     /** The scheme and credentials of the URL. The host and port are added later. */
     readonly url: string;

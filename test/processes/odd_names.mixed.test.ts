@@ -197,7 +197,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   );
 
   test(
-    "a node closes connections with the exact reason that another node gives, and refuses reasons that are too long",
+    "a close reason from another node reaches the client unchanged, and a reason that is too long is refused",
     async () => {
       const [other] = others();
       // The test's WebSocket client removes a byte order mark from the start of a reason, so do not send one.

@@ -32,7 +32,7 @@ export const OTHER_SERVERS: Readonly<
   text: (socket) => void TEXT_SERVER.emit("connection", socket),
 };
 
-/** Forwards connections to the port of `url` on loopback. */
+/** Returns a handler that forwards connections to 127.0.0.1, using the port in `url`. */
 export function forwardTo(url: string): Answer {
   const port = Number(new URL(url).port);
   return (socket) => {

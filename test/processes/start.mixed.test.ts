@@ -4,7 +4,7 @@ import { commandFor, ROOT } from "../support/runtimes.ts";
 import { scale } from "../support/scale.ts";
 
 /**
- * The program takes about half a minute on two idle processors, so it reaches this limit only when it hangs.
+ * `npm start` takes about half a minute on two idle processors, so it reaches this limit only when it hangs.
  */
 const LIMIT_MS = 160_000;
 

@@ -52,8 +52,8 @@ export class WorkerLog {
   }
 
   /**
-   * Returns the resources that the process logged last: at a client's request if `when` is "held", or at
-   * shutdown if `when` is "stopped".
+   * Returns the worker's latest report of its resource usage. `when` selects the kind of report: "held" for
+   * one that a client requested, "stopped" for the one written at shutdown.
    */
   held(when: "held" | "stopped"): Held | undefined {
     const line = this.lines(`${when} {`).at(-1);

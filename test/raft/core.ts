@@ -1,6 +1,6 @@
 /**
- * The Raft core under test. The simulator and the scripts get the core as an argument, so that they can also
- * test copies of it with a planted bug. They import everything else from the original code.
+ * The Raft core under test. The simulator and the scripted scenarios take the core as an argument, so that
+ * they can also run a copy with a planted bug. Only `RawNode` is taken from that copy.
  */
 import { RawNode } from "../../src/raft/core/raw_node.ts";
 

@@ -391,7 +391,7 @@ test("if a cluster is full, the leader removes the learner that was disconnected
   expect(errandsOf(estate(5, 1_024, [700, 600])).change).toBeUndefined();
 });
 
-test("a new node reports a wrong configuration if its peers belong to different clusters", () => {
+test("a new node refuses to join if its peers belong to different clusters", () => {
   const peers = { a: identity(1, OURS), b: identity(2, OTHER) };
   const verdict = judgeNewcomer(
     scene({ nodeId: "c", own: identity(3, null), peers, incoming: [], nodes: {} }),

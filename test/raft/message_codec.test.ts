@@ -166,7 +166,7 @@ const ENVELOPE = { from: 1, to: 2, term: 3 };
 const HEARTBEAT: Message = { type: "heartbeat", ...ENVELOPE, commit: 4, round: 5 };
 
 describe("bytes that are not a message", () => {
-  test("every message except a snapshot is malformed if it is truncated or has extra bytes", () => {
+  test("decoding refuses a message with missing or extra bytes (snapshots excepted)", () => {
     fc.assert(
       fc.property(message.filter(({ type }) => type !== "snapshot"), (value) => {
         const whole = encodeMessage(value);
@@ -205,7 +205,7 @@ describe("bytes that are not a message", () => {
 });
 
 describe("encoding", () => {
-  test("an encoded heartbeat has one byte for its kind and one byte for each small number", () => {
+  test("a heartbeat with small values is encoded in one byte per field", () => {
     expect([...encodeMessage(HEARTBEAT)]).toEqual([2, 1, 2, 3, 4, 5]);
   });
 

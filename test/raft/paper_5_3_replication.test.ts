@@ -133,8 +133,8 @@ describe("5.3 log replication", () => {
     const own = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     const leader = new Member(1, [1, 2, 3], { terms: own, term: 7, commit: own.length });
     const follower = new Member(2, [1, 2, 3], { terms, term: 7 });
-    // The leader needs the vote of member 3, which sends nothing else. The follower's vote is not certain: in
-    // cases (c) and (d), its log is longer than the leader's.
+    // The test fakes a vote from member 3, because the follower may refuse its own: in cases (c) and (d), its
+    // log is more up to date than the leader's.
     leader.raw.campaign();
     leader.settle();
     const sent = leader.receive({
@@ -151,7 +151,7 @@ describe("5.3 log replication", () => {
     expect(follower.terms).toEqual(leader.terms);
   });
 
-  test("to find the last common entry, a leader skips a whole term with each append", () => {
+  test("after a rejected append, a leader backtracks by a whole term instead of one entry", () => {
     const leader = new Member(1, [1, 2], { terms: [1, ...new Array<number>(50).fill(3)], term: 3 });
     const follower = new Member(2, [1, 2], { terms: [1, ...new Array<number>(50).fill(2)], term: 2 });
     leader.raw.campaign();

@@ -1,4 +1,4 @@
-/** Runs the interaction scripts of this project. `run_scripts.ts` can run others. */
+/** Runs the interaction scripts in test/raft/scripts. To run any other script, use `run_scripts.ts`. */
 import { expect, test } from "bun:test";
 import { filesUnder, textOf } from "../support/source.ts";
 import { describeDifference, runScript } from "./scripting/run.ts";

@@ -30,7 +30,7 @@ describe("hybrid clock", () => {
     }));
   });
 
-  test("after a peer whose clock is ahead has sent a stamp, the node's next stamp is later than the peer's", () => {
+  test("a new stamp is later than a stamp received from a peer, even if the peer's clock is ahead", () => {
     const ahead = clockAt(START_MS + 30_000);
     const behind = clockAt(START_MS);
     const theirs = ahead.stamps.next();

@@ -12,12 +12,14 @@ interface ModelClaim {
 }
 
 /**
- * A routing table that is as simple as possible: a list of claims. Owner 0 has the nodeId `n0`, and so on.
+ * A reference model of the routing table: a plain list of claims. A claim says that a node (the owner) holds
+ * a connection id. Owner 0 has the nodeId `n0`, and so on.
  */
 class Model {
   claims: ModelClaim[] = [];
   /**
-   * For each owner that is sending a snapshot: the ids of its claims that the snapshot has not confirmed yet.
+   * For each node that is sending a snapshot: the connection ids that it claimed earlier and that have not
+   * appeared in the snapshot yet.
    */
   readonly unconfirmed = new Map<number, Set<string>>();
 
@@ -100,7 +102,7 @@ describe("route table", () => {
               model.remove(step.owner, IDS[step.id] as string);
               break;
             case "renew":
-              // The model does not support a second snapshot of an owner before the first has ended.
+              // The model does not support overlapping snapshots from the same node.
               if (model.unconfirmed.has(step.owner)) break;
               table.renew(owners[step.owner] as Owner);
               model.renew(step.owner);
@@ -173,7 +175,7 @@ describe("route table", () => {
     expect(gone.size).toBe(1_000);
   });
 
-  test("a recount finds and corrects a wrong digest of an owner", () => {
+  test("recount() detects and repairs a corrupted digest of one node's claims", () => {
     const table = new ClaimTable();
     const [a, b] = [table.open("a"), table.open("b")];
     for (const owner of [a, b]) {
@@ -205,7 +207,7 @@ describe("route table", () => {
     expect(slots).toBe(100);
   });
 
-  test("generation numbers are reused, so that they never run out", () => {
+  test("a table reuses generation numbers, so a node can send any number of snapshots", () => {
     const table = new ClaimTable();
     const owner = table.open("a");
     table.put(owner, "x", 1, 1);

@@ -33,7 +33,7 @@ const frame: fc.Arbitrary<ReplicaFrame> = fc.oneof(
 describe("frames of a replicated table", () => {
   testFrames(frame, { encodeFrame, decodeFrame });
 
-  test("a frame has at most one change for every three of its bytes", () => {
+  test("a frame full of the shortest possible changes (three bytes each) is decoded", () => {
     const shortestChange = [0, 1, 97];
     const frame = decodeFrame(
       Uint8Array.from([1, 1, ...new Array<number[]>(300).fill(shortestChange).flat()]),
@@ -57,7 +57,7 @@ describe("frames of a replicated table", () => {
     expect(decoded({ decodeFrame }, Uint8Array.from(bytes))).toBeUndefined();
   });
 
-  test("a frame with many claims needs less than 6 bytes for each claim, plus the bytes of its id", () => {
+  test("in a large frame, a claim takes less than 6 bytes in addition to its connection id", () => {
     const changes = Array.from({ length: 500 }, (_, index) => ({
       kind: "put" as const,
       claim: { id: `connection-${index}`, handle: 1_000_000 + index, stamp: 3.9e14 + index * 400, value: "" },

@@ -115,7 +115,7 @@ describe("messages to a slow client under the policy `wait`", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("a message arrives even if the previous message timed out while it waited at the client's node", async () => {
+  test("a message that times out while queued at the client's node does not block the next message", async () => {
     const cluster = new FakeCluster(2, { outbox: WAIT });
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = b.connect("bob", 0);
@@ -211,7 +211,7 @@ describe("messages to a slow client under the other policies", () => {
 });
 
 describe("a full lane to another node", () => {
-  test("messages wait at the sending node while the lane is full, and then arrive in order, in one frame per call", async () => {
+  test("messages wait while the send queue to a peer is full, and then arrive in order, in one frame per call", async () => {
     const cluster = new FakeCluster(2);
     cluster.network.laneBytes = 3_000;
     const [a, b] = [cluster.node(0), cluster.node(1)];

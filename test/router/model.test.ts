@@ -89,7 +89,7 @@ interface Sent {
 class Simulation {
   readonly cluster: FakeCluster;
   readonly sent: Sent[] = [];
-  /** For each connection, the numbers of the messages that it has received, in order of arrival. */
+  /** For each connection, the serial numbers of its received messages, in order of arrival. */
   readonly arrived: Map<string, number[]> = new Map(CONNECTIONS.map((id) => [id, []]));
 
   constructor({ seed, policy, laneBytes, waitingBytesMax, delayMs }: World) {
@@ -214,7 +214,7 @@ async function check(world: World): Promise<void> {
       expect(own).toEqual([...own].sort((a, b) => a - b));
     }
   }
-  // For the last check, every node must be able to reach every connection.
+  // Finally, restores all sessions and clients, and checks that every node can reach every connection.
   cluster.network.joinAll();
   for (const [index, id] of CONNECTIONS.entries()) {
     await simulation.apply({ kind: "move", id, to: index, rate: Infinity });

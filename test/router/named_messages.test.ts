@@ -33,7 +33,7 @@ describe("a message with a messageId", () => {
     expect(sink.received).toEqual(["1", "2", "3", "1", "1"]);
   });
 
-  test("a message with a messageId is not sent again while its first call is still waiting, even after rememberMs", async () => {
+  test("a repeated call with the same messageId sends no duplicate while the first call is pending, even after rememberMs", async () => {
     const cluster = new FakeCluster(1, { router: { rememberMs: 1_000 } });
     const a = cluster.node(0);
     const sink = a.connect("alice", 0);
@@ -67,7 +67,7 @@ describe("a message with a messageId", () => {
     },
   );
 
-  test("a message with a messageId is sent again if the client has reconnected", async () => {
+  test("a repeated call with the same messageId delivers the message again if the client has reconnected in between", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sockets = [b.connect("bob")];

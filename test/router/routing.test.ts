@@ -87,7 +87,7 @@ describe("a message to one connection", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("a message is rejected if its options are invalid, if it should be sent as text but is not UTF-8, or if the router has stopped", async () => {
+  test("a message is rejected if its options are invalid, if it is marked as text but is not UTF-8, or if the router has stopped", async () => {
     const a = new FakeCluster(1).node(0);
     a.connect("alice");
     const invalid = "invalid-option";
@@ -238,7 +238,7 @@ describe("the deadline of a call", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("the deadline of a call makes the client's node drop messages that are still queued", async () => {
+  test("the client's node drops a message that is still queued at the call's deadline", async () => {
     const cluster = new FakeCluster(2, { outbox: { sinkBytesMax: 1 } });
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = b.connect("bob", 0);

@@ -143,7 +143,7 @@ describe("sockets", () => {
     await faster.listener.close();
   });
 
-  test("a socket stays open while its client reads a long message that delays the pings", async () => {
+  test("a socket stays open while its client reads a long message, although the server's pings are queued behind that message", async () => {
     const clock = new SimClock();
     const pinging = await AdapterFixture.start(1_000, clock);
     const { client, served } = await pinging.raw("/plain");
@@ -205,7 +205,8 @@ test("an SDK client still gets pongs, and is not terminated, while the server do
     return sent;
   };
   for (let message = 0; message < 2; message++) socket.arrived(1, 10_000);
-  // Every `check()` sends a pong, because an SDK client disconnects after four check intervals without one.
+  // The server has stopped reading, so it cannot see the client's pings. Every `check()` sends a pong anyway:
+  // an SDK client disconnects after four check intervals without a pong.
   expect(checked(20)).toEqual(Array(20).fill(encodePong()));
   await settings.clock.advance(100_000);
   checked(1);

@@ -86,7 +86,7 @@ describe("requests", () => {
     expect(await statusOf("http://localhost/echo")).toBe(101);
   });
 
-  test("a text response has its content type, even if the connection closes after it", async () => {
+  test("a text response keeps its content type when the request has `connection: close`", async () => {
     const tcp = net.connect(fixture.listener.port, "127.0.0.1");
     let answer = "";
     tcp.setEncoding("utf8").on("data", (data: unknown) => answer += String(data));
@@ -97,7 +97,7 @@ describe("requests", () => {
     expect(answer.toLowerCase()).toContain("content-type: text/plain");
   });
 
-  test("a response keeps the content type of its Blob, even if the handler did not read the request and the connection closes", async () => {
+  test("a response keeps the content type of its Blob, even if the request has `connection: close` and an unread body", async () => {
     const listener = await listen({
       port: 0,
       fetch: () => new Response(new Blob(["x"], { type: "image/png" })),
@@ -130,8 +130,7 @@ describe("requests", () => {
   test.each(Object.keys(UNSENDABLE))(
     "a response that cannot be sent is replaced by a response with 500 and a JSON error: %s",
     async (path) => {
-      // Sends two requests. If the handler returns the same response object twice, only the first can be
-      // sent.
+      // Sends two requests, because a handler that reuses its Response object fails only the second time.
       const all = await Promise.all([1, 2].map(() => fetch(fixture.listener.url + path)));
       expect(all.map(({ status }) => status)).toContain(500);
       const failed = all.find(({ status }) => status === 500);

@@ -148,7 +148,7 @@ describe("a node with the option `dev`", () => {
 describe("the API with a token", () => {
   const options: RouteOptions = { apiToken: "s3cret" };
 
-  test("the API answers requests with the token from any machine", async () => {
+  test("the API accepts requests from other machines if they carry the token", async () => {
     const headers = { authorization: "Bearer s3cret", host: "node.example" };
     cluster.dev = false;
     expect((await ask(cluster, "GET /api/cluster", { from: "10.0.0.1", options, headers })).status).toBe(200);
@@ -239,7 +239,7 @@ describe("paths", () => {
 });
 
 describe("reading the state of the cluster", () => {
-  test("GET /api/cluster and /api/stats return the view and the stats of the cluster", async () => {
+  test("GET /api/cluster and /api/stats return the results of cluster.view() and cluster.stats()", async () => {
     connected(cluster, "alice");
     expect((await ask(cluster, "GET /api/cluster")).body).toEqual(cluster.view());
     expect((await ask(cluster, "GET /api/stats")).body).toEqual(JSON.parse(JSON.stringify(cluster.stats())));

@@ -69,7 +69,7 @@ describe("a server of node:http", () => {
       return client.status;
     };
     expect(await statusOf("/other")).toBe(200);
-    // Java's HTTP client asks for an upgrade to h2c in its first request.
+    // Imitates Java's HTTP client, which asks for an upgrade to h2c in its first request.
     const java = net.connect(port, "127.0.0.1");
     ends.push(() => java.destroy());
     let answer = "";

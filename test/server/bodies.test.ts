@@ -71,8 +71,7 @@ describe.each(FRAMINGS)("a body with %s", (framing) => {
         await uploader.send(bytes);
         await until("the handler waits", () => server.reading !== undefined);
         uploader[how]();
-        // The server handles this request after it has noticed that the client of the first request
-        // disconnected.
+        // `/go` lets the handler read the body. By then, the server has noticed the uploader's disconnect.
         await (await fetch(`${server.listener.url}/go`, { method: "POST" })).text();
         await until("its reader knows", () => server.reading?.outcome !== "reading");
         expect([bytes, server.reading?.outcome]).toEqual([bytes, "broken"]);

@@ -11,7 +11,7 @@ export interface Reading {
 }
 
 export class BodyReader {
-  /** The body of the latest request. */
+  /** How far the handler has read the body of the latest request. */
   reading: Reading | undefined;
   #listener: Listener | undefined;
   #go: () => void = () => {};

@@ -42,7 +42,7 @@ async function connect(
   return client;
 }
 
-/** Returns the close frame that the server sent to a client after it had accepted the upgrade. */
+/** Expects the server to accept the upgrade and then close the socket. Returns the close frame. */
 async function turnedAway(client: RawClient): Promise<{ code: number; reason: string }> {
   expect(client.status).toBe(101);
   await until("the close frame is there", () => client.closeFrame() !== undefined);
@@ -72,7 +72,7 @@ describe("connectionIds", () => {
     expect([...cluster.connections.values()][0]?.details.ownId).toBe(false);
   });
 
-  test("a client that chooses its connectionId with ?id= is closed with 4001 if there is no authentication", async () => {
+  test("a client that chooses its connectionId with ?id= is closed with 4001 if neither `authenticate` nor `dev` is set", async () => {
     cluster.dev = false;
     const listener = await served();
     const client = await connect(listener, "/ws?id=alice");
@@ -116,7 +116,7 @@ describe("authenticate", () => {
     expect(cluster.connections.get("bob")?.details).toMatchObject({ ownId: false, tags: { tenant: "blue" } });
   });
 
-  test("`authenticate` may confirm the connectionId that the client requested with ?id=", async () => {
+  test("a client gets the connectionId that it requested with ?id= if `authenticate` returns the same id", async () => {
     const listener = await served({ authenticate: () => Promise.resolve({ connectionId: "bob" }) });
     await connect(listener, "/ws?id=bob");
     expect(await onlyConnection()).toBe("bob");
@@ -154,7 +154,7 @@ describe("authenticate", () => {
     expect(cluster.rejected["handler-failed"]).toBe(2);
   });
 
-  test("the option `authenticate` may return an object whose class has getters and other fields", async () => {
+  test("the option `authenticate` may return a class instance that has a connectionId getter and extra fields", async () => {
     class Login {
       readonly claims = { sub: "alice" };
       get connectionId(): string {
@@ -244,7 +244,7 @@ describe("upgrade requests from different origins", () => {
     expect((await connect(await served({ origins: [page.origin] }), "/ws", page)).status).toBe(101);
   });
 
-  test("a page whose origin is a node's public URL is accepted by every node", async () => {
+  test("the server accepts a web page whose origin matches the public URL of a node", async () => {
     const listener = await served();
     cluster.publicUrl = "wss://node.example";
     for (const [origin, status] of [["https://node.example", 101], ["http://node.example", 403]] as const) {
@@ -277,7 +277,7 @@ describe("a connected client", () => {
     expect(heard).toEqual([["alice", "hello", true], ["alice", new Uint8Array([9]), true]]);
   });
 
-  test("onMessage can answer a client through the cluster that it receives", async () => {
+  test("onMessage can answer a client through its `cluster` argument", async () => {
     const listener = await served({
       onMessage: async (connectionId, data, from) => {
         await from.routeText(connectionId, `you said ${data}`);
@@ -303,8 +303,8 @@ describe("a connected client", () => {
         async onMessage(_connectionId, data) {
           begun.push(data);
           most = Math.max(most, ++running);
-          // The first messages take longest. If the node did not keep the order, later ones would overtake
-          // them.
+          // Earlier messages take longer to handle. If the node did not keep the order, later ones would
+          // overtake them.
           for (let turns = 9 - Number(data); turns > 0; turns--) {
             await (await fetch(`${listener.url}/healthz`)).text();
           }
@@ -343,7 +343,7 @@ describe("a connected client", () => {
     }]]);
   });
 
-  test("a client is closed with 1009 when it sends more than messageBytesMax", async () => {
+  test("a client is closed with 1009 when it sends a message longer than messageBytesMax", async () => {
     const listener = await served();
     const client = await connect(listener, "/ws?id=alice");
     await onlyConnection();
@@ -500,7 +500,7 @@ describe("GET <channelName>", () => {
     expect((await connect(await served(), "/cluster")).status).toBe(101);
   });
 
-  test("the server refuses unauthenticated peers, and tells only the first one why", async () => {
+  test("the server refuses peers with a wrong secret, and tells only the first of them the reason", async () => {
     let accepted = 0;
     cluster.acceptor = {
       ...ACCEPTS_ALL,

@@ -180,7 +180,7 @@ describe("limits", () => {
     },
   );
 
-  test("per-address limits do not apply to an address that may be a proxy for many clients", async () => {
+  test("per-address limits do not apply to a loopback address, which may belong to a proxy that serves many clients", async () => {
     const { listener } = await served({ limits: { connectionsPerAddress: 1, newConnectionsPerSecond: 1 } });
     expect([(await connect(listener)).status, (await connect(listener)).status]).toEqual([101, 101]);
   });
@@ -271,7 +271,8 @@ describe("limits", () => {
       client.send(OPCODE.binary, message);
       client.send(OPCODE.binary, encodeCredit(1, sent, 1));
     }
-    // `clientFrames` bypass the onMessage queue, so their count shows how much the server has read.
+    // Credit frames bypass the onMessage queue, so the length of `clientFrames` shows how much the server has
+    // read.
     const { clientFrames } = cluster;
     await until("the server reads messages", () => clientFrames.length > 1_000);
     for (let trips = 0; trips < 10; trips++) await (await fetch(`${listener.url}/healthz`)).text();
@@ -288,7 +289,7 @@ function beginning(bytes: number): Uint8Array {
 }
 
 describe("unfinished messages", () => {
-  test("a message counts as unfinished until its last fragment, regardless of chunk boundaries", () => {
+  test("a message counts as unfinished until its last fragment has arrived, however the bytes are split across reads", () => {
     const masked = (
       first: number,
       length: number,
@@ -309,7 +310,7 @@ describe("unfinished messages", () => {
         frames += meter.read(bytes.subarray(at, at + step));
         unfinished.push(meter.unfinishedBytes > 0);
       }
-      // The message is complete as soon as everything before the last ping has been read.
+      // The number of reads needed to complete the message, which ends just before the second ping.
       const end = Math.ceil((bytes.length - ping.length) / step);
       expect([step, frames, unfinished.lastIndexOf(true) + 2]).toEqual([step, 5, step === 400 ? 1 : end]);
     }
@@ -327,7 +328,7 @@ describe("unfinished messages", () => {
   });
 });
 
-// Bun does not report unfinished messages. On Bun, the number of clients is limited instead.
+// Bun does not expose partly received messages, so on Bun the server limits the number of clients instead.
 if (!("Bun" in globalThis)) {
   test("a client is closed when its unfinished message exceeds limits.unfinishedBytes", async () => {
     const fixture = await AdapterFixture.start(30_000, undefined, { unfinishedBytes: 10_000 });

@@ -13,7 +13,7 @@ export interface OwnServer {
   close(): unknown;
 }
 
-/** Serves a Hono app with the runtime's own HTTP server, and on Node with `@hono/node-server`. */
+/** Serves a Hono app with `Bun.serve()`, `Deno.serve()` or, on Node, `@hono/node-server`. */
 export async function serveApp(
   app: Hono<ServerBindings>,
   cluster: ServedCluster,
@@ -26,7 +26,7 @@ export async function serveApp(
     return { port: server.port ?? 0, close: () => server.stop(true) };
   }
   if ("Deno" in globalThis) {
-    // Stop the server with a signal: `shutdown()` would wait for clients that disconnected before their
+    // Stop the server with an AbortSignal: `shutdown()` would wait for clients that disconnected before their
     // upgrade.
     const end = new AbortController();
     const server = Deno.serve({ ...options, signal: end.signal, onListen() {} }, app.fetch);

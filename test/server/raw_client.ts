@@ -10,10 +10,10 @@ export const OPCODE = { text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as con
 
 /**
  * A WebSocket client on a TCP socket. It can misbehave: it can stop reading, or disconnect without a close
- * frame. It never answers close frames by itself, and pings only if `answersPings` is set.
+ * frame. It never answers close frames by itself, and answers pings only if `answersPings` is set.
  */
 export class RawClient {
-  /** All frames of the server except pings, because these can arrive at any time. */
+  /** The frames received from the server. Pings are left out, because they can arrive at any time. */
   readonly frames: Frame[] = [];
   /** How many pings the server has sent. */
   pings = 0;

@@ -63,7 +63,7 @@ describe("an SDK client", () => {
     );
   });
 
-  test("an SDK client can send text and binary messages to onMessage, and onMessage does not delay the client's frames about streams", async () => {
+  test("an SDK client's text and binary messages reach onMessage, and its stream credits do not wait for onMessage", async () => {
     const heard: unknown[] = [];
     const { socket } = await connectSdk({
       async onMessage(id, data) {
@@ -208,7 +208,7 @@ describe("an SDK client", () => {
   });
 });
 
-test("a node rejects an old request with `node-lost` if it may have handled the request before and forgotten the reply", async () => {
+test("a node rejects a request with `node-lost` if the request is too old to be recognized as a duplicate", async () => {
   const clock = new SimClock();
   await clock.advance(100_000);
   const replies = new Replies(clock);
@@ -228,7 +228,7 @@ test("a node rejects an old request with `node-lost` if it may have handled the 
   expect(handled).toBe(1);
 });
 
-test("a client without the SDK gets no hello, and its binary messages are not decoded", async () => {
+test("a client without the SDK gets no hello frame, and its binary messages are not decoded", async () => {
   const heard: unknown[] = [];
   const listener = await serve(cluster, { port: 0, onMessage: (_, data) => void heard.push(data) });
   ends.push(() => listener.close());

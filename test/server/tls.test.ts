@@ -107,7 +107,7 @@ test("a renewed certificate is used for new connections, and open WebSockets sta
   writeFileSync(files.certFile, `${CERTIFICATE}\n-----BEGIN CERTIFICATE-----\nMIIB`);
   await until("the listener has read the file", () => lines.length > 0);
   expect(await nameAt(listener.port)).toBe("test node");
-  // While only one of the two files is new, the old certificate stays in use.
+  // The old certificate stays in use until the key file is renewed, too.
   writeFileSync(files.certFile, RENEWED);
   expect(await nameAt(listener.port)).toBe("test node");
   write(RENEWED, RENEWED_KEY);

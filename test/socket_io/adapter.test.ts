@@ -169,7 +169,7 @@ describe("acknowledgements of clients", () => {
 });
 
 describe("sockets of other servers", () => {
-  test("fetchSockets() returns usable sockets from all servers", async () => {
+  test("fetchSockets() returns the sockets of all servers, with their data, rooms and working methods", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     b.socket.data = { name: "Bob", photo: Buffer.from([1]) };
@@ -200,7 +200,7 @@ describe("sockets of other servers", () => {
     other.disconnect();
   });
 
-  test("fetchSockets() logs a warning if the answer of a node is too long", async () => {
+  test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
     const warnings: unknown[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
     await using servers = await three({ logger });
@@ -335,7 +335,7 @@ describe("nodes", () => {
   test("the queue of events for a slow node is limited, and other nodes still get every event", async () => {
     const warnings: unknown[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    // The long timeout keeps node c in the cluster until it gets the queued events, even on a busy machine.
+    // Node c is cut off below. The long timeout keeps it in the cluster meanwhile, even on a busy machine.
     await using servers = await three({ logger, peerTimeoutMs: 60_000 });
     const [a, b, c] = servers.all;
     const heard = [b, c].map(({ client }) => {
@@ -440,7 +440,7 @@ describe("nodes", () => {
     await server.io.close();
   });
 
-  test("a client that reconnects to another server gets the events there", async () => {
+  test("a client that reconnects to another server gets later events through that server", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     b.client.disconnect();

@@ -8,7 +8,7 @@ import { until } from "../support/until.ts";
 const TIMEOUT_MS = 60_000;
 
 test(
-  "a chat runs on three runtimes at once, and continues without lost or duplicate messages when a server is killed",
+  "when one of three chat servers on different runtimes is killed, the other two still deliver each other's messages exactly once",
   async () => {
     await using started = new AsyncDisposableStack();
     const ports: number[] = [];

@@ -6,7 +6,7 @@ import { systemRandom } from "../../src/lib/random.ts";
 import { type AdapterCluster, LocalServers } from "../../src/socket_io/local_servers.ts";
 import { decodeValue } from "../../src/socket_io/values.ts";
 
-/** Returns a node without peers, and the batches that it was asked to send. */
+/** Returns a fake cluster that records outgoing batches in `batches` instead of sending them. */
 function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   const batches: unknown[][] = [];
   const cluster: AdapterCluster = {
@@ -40,7 +40,7 @@ test("messages of the same turn are batched, because a node accepts only 10,000 
   expect(batches).toEqual([[long, long], ["1", "2"], ["question"]]);
 });
 
-test("a very large message gets its own batch, so that no other message is lost if nodes refuse it", async () => {
+test("a very large message gets its own batch, so that no other message is lost if a node refuses that batch", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
   const id = servers.join({ namespace: "/", receive: () => undefined });

@@ -16,7 +16,7 @@ Object.assign(net.Server.prototype, {
   },
 });
 
-/** One node, with the members that the tests expect on an adapter. */
+/** Wraps a node. `members` holds the properties that Socket.IO's tests expect an adapter to have. */
 class WatchedNode {
   readonly createAdapter: ReturnType<typeof createAdapter>;
   readonly members: object;

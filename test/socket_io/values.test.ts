@@ -5,7 +5,7 @@ import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 const copyOf = (value: unknown): unknown => decodeValue(encodeValue(value));
 
 describe("values that Socket.IO servers send each other", () => {
-  test("a value without binary data arrives as after a round trip through JSON", () => {
+  test("a value without binary data arrives as if it had been sent as JSON", () => {
     class User {
       readonly name = "Ann";
       readonly password = "secret";

@@ -41,7 +41,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a call that sends a stream rejects a source that cannot be read or was read already, and names it in the error", async () => {
+  test("sending a stream fails with a descriptive error if the source is locked, already read or of the wrong type", async () => {
     const { world } = await both(2);
     const locked = new Source(["x"]).readable;
     locked.getReader();
@@ -76,7 +76,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a call that sends a stream rejects a source immediately if another call still reads it", async () => {
+  test("sending a stream fails immediately if another call is still reading the same source", async () => {
     const { world } = await both(2);
     const { readable } = new Source(["x"]);
     const first = world.a.cluster.deliverStream("plain", readable);
@@ -131,7 +131,7 @@ describe("a call that sends a stream", () => {
     },
   );
 
-  test("the result of an aborted stream counts the chunks that a client of the same node has just taken", async () => {
+  test("the result of an aborted stream includes the chunks that a local client received just before the abort", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();
@@ -173,7 +173,8 @@ describe("a call that sends a stream", () => {
       return source.cancelled;
     };
     expect(await abortAfter(100, "stopped", zeros(1_000), { delivery: "chunks" })).toBe("enough");
-    // The source was read to its end. The call only waits until the client confirms the stream.
+    // The source is not cancelled, because it has already ended. The call is waiting for the client's
+    // confirmation.
     expect(await abortAfter(100, "sdk", ["short"])).toBe(undefined);
     world.sim.hub.setFaults({ latencyMs: 1_000 });
     expect(await abortAfter(100, "sdk", zeros(10))).toBe("enough");

@@ -108,7 +108,7 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
     await world.expectNothingLeft();
   });
 
-  test("the connection of an SDK client is closed if its credit is lower than its previous one", async () => {
+  test("an SDK client is closed with 1002 if a credit frame reports lower totals than the previous credit frame", async () => {
     const { world, sdk } = await both(nodes);
     const call = world.a.cluster.deliverStream("sdk", new Source(endless(world)).readable);
     await world.until(() => (sdk.streams[0]?.readBytes ?? 0) > 0);

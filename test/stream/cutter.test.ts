@@ -100,7 +100,7 @@ describe("a Cutter for text", () => {
     );
   });
 
-  test("a Cutter for text accepts strings that were split inside a surrogate pair, and bytes between strings", () => {
+  test("a Cutter for text accepts strings that were split inside a surrogate pair, and a mix of strings and bytes", () => {
     const part = fc.tuple(fc.constantFrom("a", "ä", "€", "😀", "\ufeff"), fc.boolean());
     fc.assert(
       fc.property(fc.array(part, { maxLength: 40 }), fc.integer({ min: 4, max: 9 }), (data, chunkSize) => {
@@ -198,7 +198,7 @@ describe("chunker()", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("chunker() throws for an invalid chunkSize, and fails for invalid data", async () => {
+  test("chunker() throws for an invalid chunkSize, and its stream fails with `malformed` on invalid data", async () => {
     expect(codeThrown(() => chunker(0))).toBe("invalid-option");
     const failed = await through([{}], chunker()).catch((thrown: FlotillaError) => thrown.code);
     expect(failed).toBe("malformed");

@@ -57,7 +57,7 @@ describe("a stream to another node", () => {
     },
   );
 
-  test("a stream ends when the client's node crashes while the stream opens, waits for the client or closes", async () => {
+  test("a stream ends when the client's node crashes, whether the stream is opening, waiting for the client or closing", async () => {
     for (const when of ["opening", "full", "closing"]) {
       const { world, sdk } = await both(2);
       sdk.reading = false;
@@ -208,7 +208,7 @@ describe("a stream over a faulty link", () => {
   );
 
   test(
-    "a stream shares a slow link with other streams, and ends immediately when it is aborted",
+    "when some of the streams on a slow link are aborted, the others still arrive complete",
     async () => {
       const faults = { bytesPerSecond: 2_000_000 };
       const world = await StreamWorld.of(2, { hub: { faults, features: ["lossless"] } });
@@ -238,7 +238,7 @@ describe("a stream over a faulty link", () => {
   );
 });
 
-test("close() of an outgoing stream rejects if the client disconnects before it has read the end", async () => {
+test("close() of an outgoing stream rejects if the client disconnects without reading the whole stream", async () => {
   const { world, sdk } = await both(2);
   sdk.reading = false;
   const writer = world.a.cluster.openStream("sdk").getWriter();

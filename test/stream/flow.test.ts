@@ -128,8 +128,7 @@ describe.each(PLACES)("a stream to a slow client %s", (_, nodes) => {
     world.b.clock.pause();
     await world.sim.clock.advance(5_000);
     world.b.clock.resume();
-    // The client reads after the pause, but the overdue timers of the client's node fire before the client's
-    // credit arrives.
+    // The client starts to read now, but node b's overdue timers fire before the client's credit arrives.
     sdk.reading = true;
     expect((await world.run(call)).outcome).toBe("acknowledged");
     await world.expectNothingLeft();
@@ -247,7 +246,7 @@ describe("the window of a stream", () => {
     expect(await rate(MIB)).toBeGreaterThan(3 * await rate(131_072));
   }, 20_000);
 
-  test("the window of a stream does not block a chunk that is larger than the window: the chunk is sent when no other chunk is in flight", async () => {
+  test("a chunk that is larger than the stream's window is sent once no other chunk is in flight", async () => {
     const world = await StreamWorld.of(2, { streamWindowBytes: 131_072 });
     const sink = world.b.connect("x", 10_000);
     await world.ready();

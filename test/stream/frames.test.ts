@@ -143,7 +143,7 @@ const OPENING: Opening = {
   handles: [],
 };
 
-/** Returns whether `decode` succeeds or throws `malformed`. */
+/** Returns false only if `decode` throws an error other than `malformed`. */
 function isDecodedOrMalformed(decode: (frame: Bytes) => unknown, frame: Bytes): boolean {
   try {
     decode(frame);

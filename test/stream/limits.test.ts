@@ -104,7 +104,7 @@ describe("a stream", () => {
 });
 
 describe("streams to clients that read slowly", () => {
-  test("a stream to a slow client ends with the outcome `backpressure` when streams to other clients need its memory", async () => {
+  test("a stream to a slow client ends with the outcome `backpressure` when the node evicts it to free memory for another client's stream", async () => {
     const world = await StreamWorld.of(2, { clientBytesMax: 8 * MIB, connectionStreamBytesMax: MIB });
     const slow = ["1", "2", "3", "4"].map((id) => world.b.connectSdk(id));
     const honest = world.b.connectSdk("honest");
@@ -128,7 +128,7 @@ describe("streams to clients that read slowly", () => {
 });
 
 describe("a stream of unknown length to a client without the SDK", () => {
-  test("a stream of unknown length takes only the memory that its data need, so that many such streams can wait for their sources", async () => {
+  test("a stream of unknown length reserves memory as its data arrives, so that many such streams can be open at once", async () => {
     const world = await StreamWorld.of(2, { clientBytesMax: 32 * MIB });
     const ids = Array.from({ length: 50 }, (_, index) => `${index}`);
     for (const id of ids) world.b.connect(id);

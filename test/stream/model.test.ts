@@ -372,7 +372,7 @@ function got(
   });
 }
 
-/** Returns whether a subsequence of the messages concatenates to `whole`. */
+/** Returns whether `messages` contains all parts of `whole` in order. Other messages may lie between them. */
 function contains(messages: readonly Uint8Array[], whole: Uint8Array): boolean {
   let at = 0;
   for (const message of messages) {

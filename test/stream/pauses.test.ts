@@ -1,4 +1,4 @@
-/** When a source pauses, the data that it has yielded are sent at once, even if they do not fill a chunk. */
+/** When a source pauses, buffered data is sent at once, even if it does not fill a chunk. */
 import { request } from "node:http";
 import { describe, expect, test } from "bun:test";
 import { type Bytes, fromUtf8, utf8 } from "../../src/lib/bytes.ts";
@@ -17,7 +17,7 @@ import { until } from "../support/until.ts";
 
 const CHUNK = 65_536;
 const WORDS = ["Grüße", " aus", " Zürich", " 😀", "!"];
-/** The maximum time that a word may be buffered before it is sent, in milliseconds. */
+/** How long data from the source may be buffered before it is sent, in milliseconds. */
 const WAIT_MS_MAX = 20;
 
 /** Resolves after `ms` milliseconds of virtual time. */

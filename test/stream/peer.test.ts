@@ -301,7 +301,7 @@ describe("a caller that breaks the protocol", () => {
     expect(say(encodeOpen(1, OPENING))).toBe("nothing");
   });
 
-  test("data that exceed the credit are rejected as malformed, but a single chunk may have any size if no other chunk is in flight", () => {
+  test("a chunk that exceeds the sender's credit is rejected as malformed, unless it is the only chunk in flight", () => {
     const { say } = opened();
     expect(say(dataFrame(0, pattern(MIB)))).toBe("nothing");
     expect(say(dataFrame(0, pattern(1)))).toBe("malformed");
@@ -312,7 +312,7 @@ describe("a caller that breaks the protocol", () => {
     expect(taken).toBeLessThan(3_000);
   });
 
-  test("frames after the end of a stream, and an end frame with wrong counts, are rejected as malformed", () => {
+  test("frames after the end of a stream, and an end frame with a wrong byte or chunk count, are rejected as malformed", () => {
     for (const [bytes, chunks] of [[6, 1], [5, 2], [0, 0]] as const) {
       const { say } = opened();
       say(dataFrame(0, pattern(5)));

@@ -36,7 +36,7 @@ describe("the source of a stream", () => {
     expect((await readable.getReader().read()).done).toBe(true);
   });
 
-  test("the source of a stream is closed when the stream is cancelled, even if it yields nothing", async () => {
+  test("cancelling a stream closes its source, even while a read is waiting for data", async () => {
     let closed = false;
     const source = new Readable({ read() {}, destroy: () => void (closed = true) });
     const reader = openSource(source).readable.getReader();

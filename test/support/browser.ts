@@ -56,7 +56,7 @@ export async function openBrowser(): Promise<TestBrowser> {
   };
 }
 
-/** Finds `chromium` on the PATH, where Playwright does not search. */
+/** Finds `chromium` on the PATH. Playwright does not search the PATH itself. */
 function installedChromium(): string {
   const found = (process.env["PATH"] ?? "").split(delimiter).map((folder) => join(folder, "chromium")).find(
     (path) => {

@@ -17,7 +17,7 @@ export interface World extends AsyncDisposable {
    * whose transport was stopped simulates a restart of the node.
    */
   transport(nodeId: string): Promise<ClusterTransport>;
-  /** Resolves when `condition` holds. Rejects with an error that names `what` when that takes too long. */
+  /** Resolves when `condition` holds. On a timeout, rejects with an error that contains `what`. */
   until(what: string, condition: () => boolean): Promise<void>;
   /**
    * Attacks `nodeId` in every way that does not need the cluster's secret. Resolves when the attack is over.
@@ -37,16 +37,18 @@ const PROVEN = utf8("conformance: proven");
 const PROBE = utf8("conformance: probe");
 
 /**
- * A stand-in for the link layer. Checks each path, confirms to the transport that the path
- * leads to the claimed node, and records all received packets. Of two nodes, the one with the lower nodeId
- * starts the check, as real nodes do.
+ * A fake node that uses the transport under test and records the packets that it receives. Two stations run a
+ * mock handshake on one path between them, and pass that path to `transport.confirm()`. As with real nodes,
+ * the one with the lower nodeId starts the handshake.
  */
 class Station implements TransportSink {
   readonly nodeId: string;
   readonly transport: ClusterTransport;
   readonly received: { from: string; packet: Bytes }[] = [];
   readonly gone: string[] = [];
-  /** Nodes that have sent a probe and have not been reported gone since. */
+  /**
+   * The peers from which a PROBE packet has arrived. A peer is removed when the transport reports it gone.
+   */
   readonly met = new Set<string>();
   readonly open = new Map<string, Set<Path>>();
   readonly #proving = new Map<string, Path>();
@@ -100,7 +102,7 @@ class Station implements TransportSink {
   }
 }
 
-/** Starts a station for each id and waits until each has received a probe from all others. */
+/** Starts a `Station` for each nodeId, and waits until they can all reach each other. */
 async function stations(world: World, ...nodeIds: string[]): Promise<Station[]> {
   const all: Station[] = [];
   for (const nodeId of nodeIds) {
@@ -248,7 +250,7 @@ export function transportConformance(name: string, { make, features, announcesSt
       await stopAll(world, [a, b]);
     });
 
-    test("a transport connects five nodes in one process, and separates clusters with the same nodeIds", async () => {
+    test("a transport connects five nodes in one process, and keeps two clusters isolated even if they use the same nodeIds", async () => {
       await using world = await make();
       await using other = await make();
       const nodeIds = ["a", "b", "c", "d", "e"];

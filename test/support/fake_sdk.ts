@@ -34,7 +34,8 @@ export type Say = (frame: Bytes) => void;
 
 /**
  * The socket of a fake SDK client, which speaks the protocol in `client_protocol.ts`. While `reading` is
- * true, the client reads all data one turn after it has arrived, and then sends the node credit for it.
+ * true, the client reads incoming data in the next event loop turn, and then sends a credit frame to the
+ * node.
  */
 export class FakeSdk extends FakeSink {
   readonly envelope: (message: Bytes) => Bytes = encodeMessage;
@@ -138,7 +139,7 @@ function newStream(number: number, head: StreamHead): SdkStream {
   };
 }
 
-/** Returns the data of a stream that has arrived so far. */
+/** Returns the bytes received so far on `stream`. */
 export function bytesOf(stream: SdkStream | undefined): Bytes {
   return concatBytes(...stream?.parts ?? []);
 }

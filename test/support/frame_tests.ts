@@ -22,7 +22,7 @@ export function decoded<Frame>(
   }
 }
 
-/** Defines the tests that every frame codec must pass, with frames drawn from `frame`. */
+/** Defines the tests that every frame codec must pass. `frame` generates random frames. */
 export function testFrames<Frame>(frame: fc.Arbitrary<Frame>, codec: Codec<Frame>): void {
   const { encodeFrame, decodeFrame } = codec;
 

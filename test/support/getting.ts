@@ -104,7 +104,7 @@ export function startOnTerminal(
     },
     async [Symbol.asyncDispose]() {
       clearInterval(answering);
-      // When `script` ends, it closes the terminal, and that ends the program, too.
+      // Killing the `script` process closes the terminal, which also ends the program that runs on it.
       child.kill("SIGTERM");
       await ended;
     },

@@ -9,7 +9,7 @@ export class Leaders {
   /** Describes the first term that had two leaders. Undefined if there was none. */
   fault: string | undefined;
 
-  /** Starts to check `nodes` regularly. */
+  /** Starts polling `nodes` to see which of them are leaders. */
   constructor(sim: SimRaft, nodes: readonly SimRaftNode[]) {
     const look = (): void => {
       for (const { nodeId, runs, raft } of nodes.filter((node) => node.runs)) {

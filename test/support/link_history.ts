@@ -113,7 +113,7 @@ export class LinkHistory {
   }
 }
 
-/** Makes a payload: the number, followed by filler bytes that `readNumber()` can check. */
+/** Returns a payload that starts with `number`, followed by filler bytes that `readNumber()` can check. */
 function framed(number: number, bytes: number): Bytes {
   const out = new Uint8Array(Math.max(4, bytes)).fill(number & 0xff);
   new DataView(out.buffer).setUint32(0, number);

@@ -1,6 +1,6 @@
 /**
- * A fake transport with paths, like WebSockets: lossless, with one or more paths between two nodes. The
- * nodeId at the other end of a path is only claimed until the links verify it.
+ * A fake lossless transport. As with WebSockets, two nodes can have several connections (paths) between them.
+ * Each end of a path can claim any nodeId, so the link layer has to verify it.
  */
 import type { Bytes } from "../../src/lib/bytes.ts";
 import type { ClusterTransport, Path, TransportFeature, TransportSink } from "../../src/transport.ts";
@@ -18,8 +18,8 @@ export class TestPath implements Path {
   other: TestPath | undefined;
   owner: PathTransport | undefined;
   /**
-   * The packets that arrived at this end, if it belongs to an outsider. Other ends pass packets to the links
-   * of their node.
+   * The packets that arrived at this end, if it is an attacker's end (see `intrude()`). A node's end passes
+   * packets to the node's link layer instead.
    */
   readonly inbox: Bytes[] = [];
   /** If true, the path loses all packets but stays open, like a broken cable. */
@@ -135,8 +135,8 @@ export class PathNetwork {
   }
 
   /**
-   * Creates a path between a node and an attacker who claims the nodeId `claimed`. The initiator is the node
-   * if `lured` is true, otherwise the attacker. Returns the attacker's end.
+   * Creates a path between a node and an attacker who claims the nodeId `claimed`. The attacker connects to
+   * the node, or the node to the attacker if `lured` is true. Returns the attacker's end.
    */
   intrude(transport: PathTransport, claimed: string, lured = false): TestPath {
     const [opened, accepted] = lured ? this.#pair(claimed, "") : this.#pair("", claimed);

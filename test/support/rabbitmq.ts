@@ -20,7 +20,7 @@ const SERVER = "/usr/lib/rabbitmq/bin/rabbitmq-server";
  */
 const CALL = "/usr/bin/erl_call";
 
-/** A server dedicated to one test, which may stop it or inject faults. */
+/** A server that only one test uses, so that test may stop it or inject faults. */
 export interface RabbitMq extends AsyncDisposable {
   readonly url: string;
   readonly server: ServerProcess;
@@ -63,7 +63,7 @@ function evaluate(erlang: string, env: Record<string, string>): Promise<string> 
   const words = ["-address", `localhost:${env["RABBITMQ_DIST_PORT"]}`, "-r", "-fetch_stdout", "-e"];
   return new Promise((resolve, reject) => {
     const call = execFile(CALL, words, { env }, (error, output, errors) => {
-      // A failed expression does not make the program fail: it prints `{error, ...}`.
+      // `erl_call` exits with 0 even if the expression fails, so check its output too.
       if (error === null && /\{ok, .*\}$/s.test(output.trim())) resolve(output);
       else reject(new Error(`RabbitMQ could not evaluate ${erlang}: ${output}${errors}`));
     });

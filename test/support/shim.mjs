@@ -16,8 +16,8 @@ import { expect } from "expect";
 const TEST_TIMEOUT_MS = Number(process.env.FLOTILLA_TEST_TIMEOUT_MS ?? 5_000);
 
 /**
- * Recognizes equal byte arrays fast. Without this, `toEqual` would take a tenth of the time of all tests,
- * because it compares long arrays slowly.
+ * A fast path for equal byte arrays. The default `toEqual` is so slow on long arrays that it would take a
+ * tenth of the test run.
  */
 expect.addEqualityTesters([(a, b) => {
   const bytes = a instanceof Uint8Array && b instanceof Uint8Array && a.constructor === b.constructor;

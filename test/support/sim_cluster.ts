@@ -36,7 +36,7 @@ export class SimClusterNode {
     this.cluster.on("nodedown", (event) => void this.events.push(`down ${event.nodeId} ${event.reason}`));
   }
 
-  /** Connects a client to this node. By default it reads everything immediately. */
+  /** Connects a client to this node. By default the client reads everything immediately. */
   connect(connectionId: string, bytesPerMs?: number, details: Partial<ConnectionDetails> = {}): FakeSink {
     const sink = new FakeSink(this.clock, bytesPerMs);
     this.cluster.registerConnection(connectionId, { endpoint: "/ws", ...details }, sink);

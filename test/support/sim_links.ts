@@ -12,7 +12,7 @@ import type { SimView } from "./sim_clock.ts";
 
 export const TEST_PORT = 7;
 
-/** An event that a node's test service received from the links. */
+/** An event that the link layer reported on a simulated node. */
 export type Heard =
   | { readonly kind: "up" | "suspect" | "unsuspect"; readonly from: string }
   | { readonly kind: "down"; readonly from: string; readonly reason: DownReason }

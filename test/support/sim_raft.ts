@@ -45,7 +45,7 @@ class SimKeeper implements Keeper, RecordKeeper {
   }
   close(): void {}
 
-  /** Called when a storage on this disk is opened. */
+  /** Simulates opening the storage. Throws if the disk is broken. */
   open(): void {
     this.#work();
   }
@@ -62,7 +62,7 @@ export interface SimRaftOptions extends Partial<RaftNodeOptions> {
   readonly witness?: string;
   /** Whether the node's storage survives a restart. */
   readonly disk?: boolean;
-  /** The simulated Redis that holds the record of a shared witness. */
+  /** The simulated Redis that stores the state of a shared Raft witness. */
   readonly redis?: SimRedis;
 }
 
@@ -244,7 +244,7 @@ export class SimRaft extends SimBase {
     return node;
   }
 
-  /** Starts nodes that all have each other in their lists of peers. */
+  /** Starts the nodes, each configured with all the others as its peers. */
   async listed(nodeIds: readonly string[], options: SimRaftOptions = {}): Promise<SimRaftNode[]> {
     const nodes: SimRaftNode[] = [];
     for (const nodeId of nodeIds) {

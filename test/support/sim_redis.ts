@@ -1,5 +1,6 @@
 /**
- * A fake Redis in virtual time for the records of witnesses. Simulates lost messages, flushes and restarts.
+ * A fake Redis in virtual time, in which Raft witnesses store their state. Simulates lost messages, flushes
+ * and restarts.
  */
 import { FlotillaError } from "../../src/lib/errors.ts";
 import type { Clock } from "../../src/lib/clock.ts";
@@ -19,7 +20,7 @@ export class SimRedis {
   lossProbability = 0;
   /** The nodes that cannot reach Redis. */
   readonly cut: Set<string> = new Set();
-  /** How many records were created and how many changes were made since the start. */
+  /** `created` counts the keys that were created, and `changed` counts the updates of their values. */
   created = 0;
   changed = 0;
 
@@ -36,7 +37,7 @@ export class SimRedis {
     this.#values.clear();
   }
 
-  /** Restarts Redis with the contents of `before`, which `dump()` has returned, or without any contents. */
+  /** Restarts Redis empty, or from `before`, a snapshot taken with `dump()`. */
   restart(before?: ReadonlyMap<string, { readonly run: number; readonly content: string }>): void {
     this.#run++;
     this.#values = new Map(before ?? []);

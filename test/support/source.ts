@@ -47,7 +47,7 @@ const masked = new Map<string, Masked>();
 
 /**
  * Separates code from comments and strings, so that searches for code do not match words in comments or
- * strings. Caches the result, because many rules search the same files.
+ * strings. Caches the result, because many tests search the same files.
  */
 export function mask(source: string): Masked {
   const known = masked.get(source) ?? separate(source);

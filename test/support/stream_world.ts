@@ -50,7 +50,7 @@ export class StreamWorld {
     return this.node(0);
   }
 
-  /** The node of the clients: the second node, or the only one. */
+  /** The node that the clients connect to: the second node, or the only one. */
   get b(): SimClusterNode {
     return this.node(Math.min(1, this.sim.nodes.length - 1));
   }

@@ -13,9 +13,7 @@ export type Fault =
   | "one-way"
   /** The proxy forwards only `SLOW_BYTES_PER_SECOND` for a while, in one direction. */
   | "slow"
-  /**
-   * One end receives an RST. The other end is not informed, and the proxy discards the data that it sends.
-   */
+  /** One end receives an RST. The other end stays open, but its data is discarded. */
   | "half-open";
 
 export const FAULTS: readonly Fault[] = ["cut", "reset", "stall", "one-way", "slow", "half-open"];
@@ -51,8 +49,8 @@ class Connection {
   }
 
   /**
-   * `lastingMs` is the duration of temporary faults. Some faults affect only one direction: with `forwards`,
-   * the data from the client to the server, otherwise the data from the server to the client.
+   * `lastingMs` is the duration of temporary faults. One-way faults affect the client-to-server direction if
+   * `forwards` is true, and otherwise the opposite direction.
    */
   apply(fault: Fault, lastingMs: number, forwards: boolean): void {
     const [one, other] = forwards ? [this.#near, this.#far] : [this.#far, this.#near];

@@ -1,5 +1,6 @@
 /**
- * The answer of a simulated language model. Tests use it to check that each word reaches the client at once.
+ * The answer of a simulated language model. Tests use it to check that each word reaches the client without
+ * being buffered.
  */
 import { until } from "./until.ts";
 

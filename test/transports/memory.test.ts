@@ -278,7 +278,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atTwin.take()]).toEqual([["b: both"], ["b: both", "a: to the twin"]]);
   });
 
-  test("a MemoryHub delivers packets for a paused node when it resumes", async () => {
+  test("a MemoryHub holds the packets for a paused node until the node resumes", async () => {
     const clock = new SimClock();
     const hub = new MemoryHub({ clock, random: seededRandom(1) });
     const view = clock.view();

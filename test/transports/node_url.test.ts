@@ -13,7 +13,7 @@ import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { TcpProxy } from "../support/tcp_proxy.ts";
 import { until } from "../support/until.ts";
 
-test("nodes behind proxies reach each other by nodeUrl, even if they only know one common node", async () => {
+test("nodes behind proxies reach each other by nodeUrl, even if they are configured with only one seed node", async () => {
   await using ends = new AsyncDisposableStack();
   const start = async (nodeId: string, nodes: readonly string[]) => {
     const port = await freePort();

@@ -181,7 +181,7 @@ describe("WsTransport", () => {
     },
   );
 
-  test("a WsTransport keeps at most 128 sockets of unverified peers, which do not prevent a genuine node from joining", async () => {
+  test("a WsTransport keeps at most 128 sockets of unverified peers, and a genuine node can still join at that limit", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     let closed = 0;

@@ -66,7 +66,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(() => a.joined("b") && b.joined("a"), 10_000);
   });
 
-  test("a WsTransport finds all nodes behind a host name, although the system always tries its addresses in the same order", async () => {
+  test("a WsTransport finds all nodes behind a host name, although the OS always tries the IP addresses in the same order", async () => {
     const cluster = new WsCluster();
     const nodeIds = ["a", "b", "c", "d"];
     const nodes = await Promise.all(nodeIds.map((nodeId) => {
@@ -104,7 +104,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(() => a.joined("b", "c"), 8_000);
   });
 
-  test("a WsTransport lists a node at the address that it announces, even if this address cannot be dialled", async () => {
+  test("listed() matches a configured address to the peer that announces it, even if the address cannot be dialled", async () => {
     const cluster = new WsCluster();
     cluster.network.silence(origin("b"));
     const a = await cluster.node("a", [{ url: origin("b") }]);
@@ -139,13 +139,13 @@ describe("WsTransport", () => {
       await cluster.clock.advance(forMs);
       return (cluster.network.dials.get(origin("b")) ?? 0) - before;
     };
-    // The factor is 2 because both node a and the seed node dial node b.
+    // The limits are doubled because two nodes dial node b: node a and the seed node.
     expect(await dialsIn(60_000)).toBeGreaterThan(2 * 60 / 7.5);
     await dialsIn(24 * 3_600_000);
     expect(await dialsIn(3_600_000)).toBeLessThan(2 * 90);
   });
 
-  test("after hours without a network, nodes soon reach the addresses that their peers announce", async () => {
+  test("nodes quickly reconnect to learnt addresses after a network outage of ten hours", async () => {
     const cluster = new WsCluster();
     const seed = await cluster.node("seed");
     const others = [await cluster.node("a", [{ url: origin("seed") }])];

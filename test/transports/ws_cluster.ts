@@ -1,4 +1,7 @@
-/** WsTransports on a fake network in virtual time. `WsNode` replaces the links: it only confirms paths. */
+/**
+ * WsTransports on a fake network in virtual time. `WsNode` is a link-layer stub that confirms
+ * sockets without authenticating the peer.
+ */
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { type LogFields, silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";

@@ -66,7 +66,7 @@ class Servers {
 const hello = (nodeId: string): string =>
   JSON.stringify({ flotilla: 1, nodeId, instance: "00000000000000ff", peers: [] });
 
-/** Connects all kinds of outsiders at once. Resolves when the sockets that break a rule are closed. */
+/** Opens many hostile connections at once. Resolves when those that violate the protocol are closed. */
 async function harass(url: string): Promise<void> {
   let closed = 0;
   const outsider = (act: (socket: Socket) => void): void => {

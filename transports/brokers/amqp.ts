@@ -3,7 +3,7 @@
  * receives the messages on the channels of this node. The broker deletes the queue when the connection ends.
  * Every connection declares the exchange and the queue again, in case the broker has lost them.
  *
- * The broker does not confirm messages, because the links retransmit lost ones. A message counts as sent when
+ * Publisher confirms are off, because the link layer retransmits lost packets. A message counts as sent when
  * its bytes have left this process.
  */
 import type { AmqpChannel } from "../../src/lib/amqp.ts";
@@ -14,7 +14,7 @@ import { type AmqpClient, type Login, openAmqpClient } from "./amqp_client.ts";
 import type { OpenPipe } from "./amqp_pipe.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
-/** Clusters can share this exchange, because their channels have different names. */
+/** Clusters can share this exchange, because they use different routing keys. */
 const EXCHANGE = "flotilla";
 /**
  * The message TTL at the broker. By the time a message expires, the links have retransmitted it or given up.
@@ -27,14 +27,17 @@ const QUEUE_BYTES_MAX = 67_108_864;
 /** How long `close()` waits for the broker's confirmation. */
 const CLOSE_MS_MAX = 500;
 
-/** Opens a channel and declares the exchange and a queue for messages on `channels`. */
+/**
+ * Opens an AMQP channel, declares the exchange and a queue, and binds the queue with `channels` as routing
+ * keys.
+ */
 async function declare(
   client: AmqpClient,
   channels: readonly string[],
 ): Promise<{ channel: AmqpChannel; queue: string }> {
   const channel = await client.channel();
-  // Replaces the default handler, which would report a lost connection. When the broker closes only the
-  // channel, the pending call rejects, and nothing else has to happen.
+  // The default handler would report a channel error as a lost connection. Here it is enough that the pending
+  // call rejects, so that the caller can retry on a new channel.
   channel.onerror = () => {};
   await channel.exchangeDeclare(EXCHANGE, "direct", { durable: false, autoDelete: true });
   const { name: queue } = await channel.queueDeclare(
@@ -56,8 +59,8 @@ export async function openAmqp(
 ): Promise<BrokerConnection> {
   let over: string | undefined;
   const lost = (reason: string): void => events.lost(over ??= reason);
-  // `signal` aborts only the connection attempt. An open connection ends through `close()`, which can inform
-  // the broker.
+  // `signal` aborts only the connection attempt. Once the connection is open, `close()` shuts it down
+  // gracefully.
   const opening = new AbortController();
   const giveUp = (): void => opening.abort(signal.reason);
   signal.addEventListener("abort", giveUp, { once: true });

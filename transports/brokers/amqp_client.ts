@@ -16,8 +16,7 @@ const FRAME_OVERHEAD_BYTES = 8;
 /** The maximum frame size, in bytes. Matches RabbitMQ's default. */
 const FRAME_BYTES_MAX = 131_072;
 /**
- * The initial buffer size. Enough for the two frames that precede a message's body and name its exchange and
- * channel.
+ * The initial buffer size. Enough for the method frame and the header frame that precede a message's body.
  */
 const MESSAGE_HEAD_BYTES = 256;
 /** The maximum number of pooled buffers. Each can be about as large as the maximum frame size. */

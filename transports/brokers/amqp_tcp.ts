@@ -30,7 +30,7 @@ export function openTcpPipe(
     };
     const pipe: Pipe = {
       send(bytes) {
-        // Coalesces all sends in one event loop turn into a single write.
+        // Coalesces consecutive sends into a single write, which a microtask flushes.
         if (!corked) {
           corked = true;
           socket.cork();

@@ -21,7 +21,7 @@ export function openWebSocketPipe(url: string, events: PipeEvents, signal: Abort
       resolve({
         send: (bytes) =>
           new Promise((done) => {
-            // Copy the bytes: the socket sends them later, but the caller may change them after this call.
+            // Copy the bytes, because the caller reuses its buffer and the socket may keep a reference to it.
             open.send(new Uint8Array(bytes));
             if (open.bufferedBytes === 0) done();
             else waiting.push(done);

@@ -38,8 +38,8 @@ export interface Broker {
    */
   readonly packetBytesMax: number;
   /**
-   * After this many milliseconds without a message on a channel, a node tests the channel with an echo: a
-   * message that it publishes to itself.
+   * After about this many milliseconds without a message on a channel, a node tests the channel with an echo:
+   * a message that it publishes to itself.
    */
   readonly silenceMs: number;
   /**

@@ -12,13 +12,13 @@ export type SendEcho = (channel: string, settled: () => void) => void;
 interface ChannelState {
   receivedAt: number;
   /**
-   * How long the channel may be silent before this node sends an echo. The time is random, so that usually
-   * only one of the nodes on a shared channel sends an echo. All of them receive it.
+   * How long the channel may be silent before this node sends an echo. The time is randomized, so on a shared
+   * channel the first node's echo usually ends the silence before the other nodes send theirs.
    */
   silenceMs: number;
   /**
-   * When the broker accepted the latest echo. Infinity if the broker has not accepted that echo yet.
-   * Undefined if a message has arrived since then.
+   * When the broker accepted or rejected the latest echo. Infinity while that echo is still being published.
+   * Reset to undefined when any message arrives on the channel.
    */
   echoSentAt: number | undefined;
   everReceived: boolean;
@@ -55,8 +55,8 @@ export class EchoCheck {
   }
 
   /**
-   * Sends an echo to every channel now, and to each silent channel later. Calls `inspect` at regular
-   * intervals.
+   * Sends an echo to every channel now, and another whenever a channel falls silent. Calls `inspect` at
+   * regular intervals.
    */
   start(sendEcho: SendEcho, inspect: (now: number) => void): void {
     const periodMs = Math.min(this.#limits.silenceMs, this.#limits.answerMs) / 4;
@@ -84,7 +84,7 @@ export class EchoCheck {
     state.everReceived = true;
   }
 
-  /** Returns how long an echo has been missing, in milliseconds, or undefined if none is overdue. */
+  /** If an echo is overdue, returns the milliseconds since it was published. Otherwise returns undefined. */
   overdueMs(now: number): number | undefined {
     for (const { echoSentAt } of this.#channels.values()) {
       if (echoSentAt !== undefined && now - echoSentAt >= this.#limits.answerMs) return now - echoSentAt;

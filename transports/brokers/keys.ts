@@ -1,10 +1,10 @@
 /**
- * The names and keys that the nodes of a cluster derive from its name and secret, and the format of their
- * messages on a broker. Channel names are HMACs: they reveal nothing, and clusters with other names or
- * secrets use other channels.
+ * Derives channel names and keys from the cluster's name and secret, and defines the format of broker
+ * messages. Channel names are HMACs: they reveal nothing, and clusters with other names or secrets use other
+ * channels.
  *
  * A message is `kind u8 | sender's address 16 | content`. The kinds:
- * - `packet`: the content is a packet of the links, which encrypt it where necessary.
+ * - `packet`: the content is a link-layer packet, which the link layer encrypts where necessary.
  * - `introduction`: the content is `nonce 12 | ciphertext`: who the sender is, and possibly a packet.
  * - `echo`: no content; a node publishes it to its own channels to test its subscriptions.
  */
@@ -55,7 +55,7 @@ export class BrokerKeys {
     );
   }
 
-  /** Returns the address that represents a node in messages and channel names. */
+  /** Returns a node's address: an HMAC of its nodeId, used in message headers and channel names. */
   async addressOf(nodeId: string): Promise<Bytes> {
     return await this.#name(`node ${nodeId}`);
   }
@@ -77,8 +77,8 @@ export class BrokerKeys {
       id,
       packet ?? new Uint8Array(0),
     );
-    // Random nonces are unlikely to collide here, because nodes encrypt few introductions and reuse the
-    // encrypted messages.
+    // Random nonces are unlikely to collide here, because a node encrypts only a few introductions and then
+    // resends the same ciphertexts.
     const iv = random.bytes(NONCE_BYTES);
     const parameters = { name: "AES-GCM", iv, additionalData: header };
     const ciphertext = await crypto.subtle.encrypt(parameters, this.#introductionKey, plain);

@@ -30,7 +30,8 @@ export class BrokerPeers {
     if (this.#nodeIds.size <= PEERS_MAX) return;
     for (const [oldChannel, oldNodeId] of this.#nodeIds) {
       this.#nodeIds.delete(oldChannel);
-      // A node that has changed its secret has a newer channel in `#channels`. Keep that entry.
+      // A node moves to a new channel when its secret changes. Evicting the old channel must not remove the
+      // new one.
       if (this.#channels.get(oldNodeId) === oldChannel) this.#channels.delete(oldNodeId);
       break;
     }

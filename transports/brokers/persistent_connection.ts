@@ -1,6 +1,6 @@
 /**
- * A node's connection to a broker. When it is lost or stops working, the node opens a new one. Messages that
- * cannot be sent meanwhile are dropped and counted; the links retransmit them.
+ * A broker connection that reconnects after every failure. Messages that cannot be sent meanwhile are
+ * dropped and counted; the links retransmit them.
  */
 import { Backoff } from "../../src/lib/backoff.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
@@ -14,7 +14,7 @@ const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 2_000;
 /** The timeout for a connection attempt. */
 const OPEN_MS_MAX = 10_000;
-/** Losing a connection that lasted longer than this resets the backoff. */
+/** The reconnect backoff is reset if the lost connection had been open for longer than this. */
 const STABLE_MS = 5_000;
 /**
  * The maximum number of bytes queued for the broker. Each message counts as its length plus
@@ -35,7 +35,7 @@ export type SendFailure =
   | "disconnected"
   /** The send queue to the broker is full. */
   | "queue-full"
-  /** The broker rejected the message, or the connection was lost before the broker accepted it. */
+  /** Publishing failed, for example because the broker rejected the message. */
   | "refused";
 
 export interface PersistentConnectionOptions {
@@ -49,7 +49,7 @@ export interface PersistentConnectionOptions {
   opened(): void;
   /** Called for each message on the channels, echoes included. `message` is only valid during the call. */
   message(channel: string, message: Uint8Array): void;
-  /** Called for each message that was not sent. */
+  /** Called for each dropped message, except those that are still pending when a connection ends. */
   dropped(why: SendFailure): void;
 }
 
@@ -242,7 +242,7 @@ export class PersistentConnection {
     this.#options.opened();
   }
 
-  /** Closes the connection if the broker no longer delivers or no longer accepts messages. */
+  /** Closes the connection if the broker has stopped delivering or accepting messages. */
   #inspect(attempt: Attempt, now: number): void {
     const overdueMs = attempt.echoes.overdueMs(now);
     const stalledMs = attempt.pending > 0 ? now - attempt.progressAt : 0;
@@ -270,7 +270,7 @@ export class PersistentConnection {
     this.#connectIn(this.#backoff.next());
   }
 
-  /** Logs each reason once until the broker works again. */
+  /** Logs each distinct failure reason once per outage. */
   #logFailure(reason: string, wasConnected: boolean): void {
     // Ignore numbers in the text, such as ports, when deciding whether this reason was already logged.
     const key = reason.replace(/\d+/g, "0");
@@ -294,7 +294,7 @@ export class PersistentConnection {
     if (attempt.connection !== undefined) this.#holdOpen(attempt.connection.close());
   }
 
-  /** Makes `stop()` wait for `closed`. */
+  /** Makes `stop()` wait until the promise `closed` has settled. */
   #holdOpen(closed: Promise<void>): void {
     this.#closing.add(closed);
     void closed.finally(() => this.#closing.delete(closed));

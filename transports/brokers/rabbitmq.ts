@@ -84,7 +84,7 @@ function decoded(text: string): string {
   }
 }
 
-/** The message does not contain the URL, which may include a password. */
+/** The error message omits the URL, which may include a password. */
 function invalidUrl(why: string): FlotillaError {
   return new FlotillaError("invalid-option", `rabbitMQConnectionString ${why}`);
 }

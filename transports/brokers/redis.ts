@@ -13,9 +13,9 @@ const FORMS = "redis://host:port, rediss://host:port or https://:TOKEN@host";
 
 export interface RedisTransportOptions extends BrokerOptions {
   /**
-   * `redis://` or `rediss://` (TLS). For Redis over HTTP: `https://:TOKEN@host`, or
-   * `http://:TOKEN@127.0.0.1` on this machine. Use HTTP on all nodes or on none of them, because the
-   * messages have different formats.
+   * `redis://` or `rediss://` (TLS). For Redis over HTTP: `https://:TOKEN@host`, or `http://:TOKEN@127.0.0.1`
+   * on this machine. Use HTTP on all nodes or on none of them, because HTTP nodes encode their messages
+   * differently.
    */
   readonly url: string;
 }
@@ -53,7 +53,7 @@ export function redisBroker(text: string): Broker {
       return {
         ...DEFAULT_LIMITS,
         address,
-        // Providers charge for each command, so send fewer echoes.
+        // Hosted Redis is billed per command, so test idle subscriptions less often.
         silenceMs: 5_000,
         answerMs: 4_000,
         load: loadUpstash,
@@ -81,7 +81,7 @@ function httpEndpoint(url: URL): HttpEndpoint {
   return { origin: `${protocol}//${host}`, token: decodeURIComponent(password) };
 }
 
-/** The message does not contain the URL, which may include a password. */
+/** The error message omits the URL, which may include a password. */
 function invalidUrl(why: string): FlotillaError {
   return new FlotillaError("invalid-option", `redisConnectionString ${why}`);
 }

@@ -1,6 +1,6 @@
 /**
  * Redis over HTTP, as offered by Upstash. Publishes through @upstash/redis, several messages per request.
- * Subscribes with a reader of its own, because that package's subscriptions silently end when their stream
+ * Subscribes with `fetch` directly, because Upstash SDK subscriptions silently end when their stream
  * breaks. Messages are sent as base64.
  */
 import { fromBase64, toBase64 } from "../../src/lib/base64.ts";
@@ -86,7 +86,8 @@ export async function openRedisHttp(
 }
 
 /**
- * Calls `subscribed` when the subscription is active. When its stream has ended, resolves with the reason.
+ * Calls `subscribed` when the subscription is active. Resolves with the reason why the subscription ended or
+ * was refused.
  */
 async function subscribe(
   { origin, token }: HttpEndpoint,
@@ -118,8 +119,8 @@ async function subscribe(
 }
 
 /**
- * Sends one request at a time, to keep the order of messages. All messages that are published meanwhile share
- * the next request.
+ * Sends one request at a time, to keep the order of messages. Messages published meanwhile are batched into
+ * the next request, up to its size limits.
  */
 class Publisher {
   readonly #client: Client;

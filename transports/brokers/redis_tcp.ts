@@ -38,7 +38,7 @@ export async function openRedisTcp(
    * node's messages. Accepts replicas in a Redis Cluster, because they forward messages.
    */
   const refuseReplica = async (): Promise<void> => {
-    // Redis before version 6 rejects `HELLO`. This check then accepts the connection.
+    // Older Redis versions reject this command. Assume that such a server is not a replica.
     const answer = await publisher.sendCommand(["HELLO"]).catch(() => []);
     const facts = Array.isArray(answer) ? answer.map(String) : [];
     const [role, mode] = ["role", "mode"].map((name) => facts[facts.indexOf(name) + 1]);

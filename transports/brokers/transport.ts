@@ -1,6 +1,6 @@
 /**
- * The transport over a broker, for every kind of broker. Each node subscribes to a channel of its own and to
- * one for discovery, and publishes packets on the channels of other nodes.
+ * The transport logic that all kinds of broker share. Each node subscribes to a channel of its own and to one
+ * for discovery, and publishes packets on the channels of other nodes.
  *
  * Nodes find each other without a list: a node introduces itself on the discovery channel when it connects,
  * and the others introduce themselves in return. A node that receives a packet from an unknown address asks
@@ -83,9 +83,12 @@ export interface BrokerOptions {
 export interface Brokers {
   /** The transport's name, for logs and stats. */
   readonly name: string;
-  /** The broker for introductions. When it fails, nodes that know each other still exchange packets. */
+  /**
+   * The broker for the discovery channel. If only this broker fails, nodes that know each other still
+   * exchange packets.
+   */
   readonly discovers: Broker;
-  /** The broker for packets. */
+  /** The broker for messages addressed to a single node. */
   readonly carries: Broker;
 }
 
@@ -98,7 +101,7 @@ interface Identity {
   /** The header of this node's packets. */
   readonly packetHeader: Bytes;
   /**
-   * This node's introductions as messages: `question` asks receivers to introduce themselves, `answer` does
+   * This node's two encrypted introductions: `question` asks receivers to introduce themselves, `answer` does
    * not.
    */
   readonly question: Bytes;
@@ -135,7 +138,7 @@ export class BrokerTransport implements ClusterTransport {
   /** This node's identities, one for each secret that it accepts. Empty until this node starts. */
   #identities: readonly Identity[] = [];
   #carrying: PersistentConnection | undefined;
-  /** The same object as `#carrying` if one broker carries both introductions and packets. */
+  /** The connection for the discovery channel. With a single broker, the same object as `#carrying`. */
   #discovering: PersistentConnection | undefined;
   #sink: TransportSink | undefined;
   #state: "new" | "running" | "stopped" = "new";

@@ -1,6 +1,6 @@
 /**
- * Attacks real nodes with little memory and few file descriptors. The environment variable ATTACK_SECONDS is the
- * length of the long attack.
+ * Attacks real nodes that have little memory and few file descriptors. The environment variable
+ * ATTACK_SECONDS sets the duration of the test that combines all kinds of attacks.
  */
 import { readFileSync } from "node:fs";
 import process from "node:process";

@@ -1,7 +1,7 @@
 /**
- * Opens hostile connections to nodes. The rate is steady, so that this process leaves the nodes enough
- * processor time. Runs on Node for a limited time. The environment variable FLOTILLA_ATTACKER contains
- * an `AttackerJob` as JSON.
+ * Opens hostile connections to nodes. The rate is steady, so that this process does not starve the nodes of
+ * CPU time. Runs on Node for a limited time. The environment variable FLOTILLA_ATTACKER contains an
+ * `AttackerJob` as JSON.
  */
 import { connect, type Socket } from "node:net";
 import process from "node:process";
@@ -13,7 +13,7 @@ export interface AttackerJob {
   readonly perSecond: number;
   /** The longest time for which a connection is kept. */
   readonly holdMs: number;
-  /** The token with which the nodes accept a client. */
+  /** A valid authentication token for clients. */
   readonly token: string;
   /** The names of the attacks, as in `ATTACKS`. Default: all of them. */
   readonly kinds?: readonly string[];
@@ -27,7 +27,7 @@ const MESSAGE_BYTES = 1_000_000;
  */
 const WISHES = 100;
 const FLOOD_MS = 250;
-/** The tiny messages that a client sends at once, every `FLOOD_MS`. */
+/** A batch of one-byte messages. A flooding client sends one batch every `FLOOD_MS`. */
 const FLOOD = frame(new Uint8Array(1)).toString("latin1").repeat(250);
 
 /** Returns a client's text frame. Its masking key is 0, so the payload stays unchanged (RFC 6455, 5.2). */

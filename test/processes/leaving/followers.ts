@@ -1,10 +1,10 @@
 /**
- * Clients that record their messages. When their node leaves, they connect to the node to which it redirects
- * them.
+ * Clients that record the messages they receive. When their node leaves, they follow its redirect to another
+ * node.
  */
 import { connect, type FlotillaClient } from "../../../mod.ts";
 
-/** How long a plain client waits before it connects to its first node again. */
+/** After a close without a redirect, a `PlainFollower` waits this long and then retries its original node. */
 const RETRY_MS = 100;
 
 /** The close code and redirect that a plain WebSocket client received. */
@@ -93,7 +93,7 @@ export class PlainFollower extends Follower {
     this.#socket?.close();
   }
 
-  /** Resolves when the socket is open or could not connect. */
+  /** Resolves when the connection attempt has succeeded or failed. */
   #open(url: string): Promise<void> {
     const socket = this.#socket = new WebSocket(url);
     socket.addEventListener("message", ({ data }) => void this.received.push(Number(data)));

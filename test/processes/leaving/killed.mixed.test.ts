@@ -71,8 +71,8 @@ for (const mesh of share(MESHES, 0, MESHES.length)) {
         expect(leaving.runs).toBe(true);
         await killed.kill();
         if (killed !== leaving) await leaving.left();
-        // A plain client that was redirected to the killed node cannot connect there, and returns to its
-        // first node. So both nodes must run again.
+        // Restarts both the leaving node and the killed node. Without a working redirect, a plain WebSocket
+        // client only retries its original node, which may be either of the two.
         await Promise.all([...new Set([leaving, killed])].map((node) => node.start(fleet.others(node))));
         await fleet.whole();
         await until("all clients are connected", () => fleet.connected === CLIENTS, BACK_MS);

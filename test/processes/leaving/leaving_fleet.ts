@@ -114,8 +114,8 @@ export interface Account {
 export class LeavingFleet implements AsyncDisposable {
   readonly nodes: readonly LeavingNode[];
   /**
-   * The close codes and redirects that plain clients got when their node left. `isRight`: the code was 1001,
-   * and the redirect led to another running node.
+   * The close codes and redirects that plain WebSocket clients received. `isRight` is true if the code was
+   * 1001 and the redirect led to another running node.
    */
   readonly told: (Told & { readonly isRight: boolean })[] = [];
   readonly #mesh: Mesh;
@@ -176,8 +176,8 @@ export class LeavingFleet implements AsyncDisposable {
   }
 
   /**
-   * Connects `count` clients, spread over all nodes, and waits until the router knows them. `plainShare` is
-   * the fraction of clients that use a plain WebSocket instead of the SDK.
+   * Connects `count` clients, spread over all nodes, and waits until `#router` has routes to them.
+   * `plainShare` is the fraction of clients that use a plain WebSocket instead of the SDK.
    */
   async connect(count: number, plainShare: number = 0): Promise<void> {
     const first = this.#clients;
@@ -197,7 +197,8 @@ export class LeavingFleet implements AsyncDisposable {
   }
 
   /**
-   * Disconnects all clients, clears the recorded outcomes, and waits until the router has no routes to them.
+   * Disconnects all clients, clears the recorded outcomes, and waits until `#router` has no routes to
+   * clients.
    */
   async disconnect(): Promise<void> {
     for (const follower of this.#followers.splice(0)) follower.close();
@@ -205,7 +206,7 @@ export class LeavingFleet implements AsyncDisposable {
     await until("the router knows no client", () => this.countOn(this.nodes) === 0, START_MS);
   }
 
-  /** Returns how many clients are connected to `nodes`, according to the router. */
+  /** Returns how many clients are connected to `nodes`, according to the node `#router`. */
   countOn(nodes: readonly LeavingNode[]): number {
     const counts = this.#router.view().nodes;
     return counts.filter(({ nodeId }) => nodes.some((node) => node.nodeId === nodeId))

@@ -13,7 +13,7 @@ export class Listener {
   readonly stays: Stay[] = [];
   readonly received: Set<number> = new Set();
   readonly problems: string[] = [];
-  /** The number of the latest message of each publisher. */
+  /** The sequence number last received from each publisher. */
   readonly #latest = new Map<string, number>();
   #client: FlotillaClient | undefined;
 
@@ -51,8 +51,8 @@ export class Listener {
   }
 
   #join(node: string): void {
-    // `subscribed` also fires without a reconnect, after the client's node was cut off from other nodes. The
-    // current stay then continues.
+    // `subscribed` also fires after the client's node was cut off from other nodes. The client has not
+    // reconnected in that case, so no new `Stay` begins.
     if (this.stays.at(-1)?.to !== Infinity) this.stays.push({ node, from: Date.now(), to: Infinity });
   }
 

@@ -24,8 +24,8 @@ const LISTENERS_PER_ROOM = 4;
 const PUBLICATIONS_PER_TURN = 2;
 const TURN_MS = 20;
 /**
- * How long a node is cut off. Its peers only suspect it during a short cut, but declare it down during a long
- * one.
+ * How long a node is partitioned from its peers. A short partition only makes them suspect that the node has
+ * failed. A long one makes them declare it down.
  */
 const CUT_MS = { short: 3_000, long: 7_000 };
 const FAULT_PAUSE_MS = 4_000;

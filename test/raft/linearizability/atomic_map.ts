@@ -1,7 +1,4 @@
-/**
- * A correct map in the memory of one process. It produces linearizable histories, and the tests of the
- * clients use it.
- */
+/** An in-memory reference implementation of the replicated map. Its histories are always linearizable. */
 import type { Answer, Call } from "./operation.ts";
 
 export interface Versioned {

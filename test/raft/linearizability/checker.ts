@@ -14,8 +14,8 @@ export type { Answer, Call, Operation } from "./operation.ts";
 export type Verdict =
   | { readonly ok: true; readonly states: number }
   /**
-   * `why` explains the failure: it shows the longest possible order of operations, and the operations that
-   * cannot follow it.
+   * `why` explains the failure: it shows the longest valid sequence of operations, and the operations that
+   * cannot come next.
    */
   | { readonly ok: false; readonly key: string; readonly why: string }
   | { readonly ok: "gave-up"; readonly key: string; readonly states: number };

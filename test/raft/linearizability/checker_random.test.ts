@@ -56,7 +56,7 @@ describe("on tiny histories", () => {
   );
 
   test(
-    "with unknown outcomes of writes to two keys, the checker accepts every linearizable history and rarely a non-linearizable one",
+    "with two keys and writes whose outcome is unknown, the checker accepts all linearizable histories and rejects almost all others",
     () => {
       const { differ } = compare(2, 0.25);
       expect(differ.filter(([, truth]) => truth)).toEqual([]);

@@ -30,7 +30,7 @@ export interface ClientsOptions {
   readonly clock: Clock;
   readonly seed: number;
   readonly history: History;
-  /** The map of each client. Several clients may share one map. */
+  /** One `KeyValue` per client. Several clients may share the same instance. */
   readonly stores: readonly KeyValue[];
   readonly keys: readonly string[];
   /**

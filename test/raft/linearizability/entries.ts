@@ -1,4 +1,4 @@
-/** The operations on one key that the search has not yet linearized, and which of them can be next. */
+/** Tracks which operations on one key the search has not yet linearized, and which of them may come next. */
 import { type Interval, writtenRevision } from "./intervals.ts";
 
 /**
@@ -9,9 +9,7 @@ export class Entries {
   readonly intervals: readonly Interval[];
   /** The indexes of the taken (already linearized) intervals. */
   readonly taken: number[] = [];
-  /**
-   * The number of remaining intervals that must still be taken, because their operations certainly happened.
-   */
+  /** How many operations are known to have happened but have not been linearized yet. */
   certain = 0;
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
@@ -79,7 +77,7 @@ export class Entries {
     }
   }
 
-  /** Puts taken intervals back, the latest first, until only `length` are taken. */
+  /** Backtracks: undoes calls of `take()`, the latest first, until `taken` has `length` items. */
   backTo(length: number): void {
     while (this.taken.length > length) {
       const index = this.taken.pop() as number;
@@ -92,8 +90,8 @@ export class Entries {
   }
 
   /**
-   * Returns a string that identifies the set of taken intervals. To keep the string short, the words at the
-   * start whose bits are all set are only counted, and the zeros at the end are left out.
+   * Returns a string that identifies the set of linearized intervals. To keep the string short, the leading
+   * 0xffff words of `#bits` are replaced by their count, and trailing zero words are left out.
    */
   key(): string {
     const bits = this.#bits;

@@ -17,8 +17,8 @@ afterEach(async () => {
 });
 
 /**
- * Writes a value while the handler `instead` overrides the server's response. Returns the outcome that the
- * client reports.
+ * Sends a write, which the server answers with the given handler. Returns the outcome that the client
+ * reports.
  */
 async function fateAfter(instead: (response: ServerResponse) => void): Promise<string> {
   api.instead = instead;

@@ -36,7 +36,10 @@ interface Response {
 
 type Headers = Readonly<Record<string, string>>;
 
-/** HTTP statuses that guarantee the request was not applied: too many requests (429) and no leader (503). */
+/**
+ * Too many requests (429) and no leader (503). These statuses mean that the request was not applied, unless
+ * the error code in the body leaves the outcome unknown.
+ */
 const REFUSED_STATUSES: readonly number[] = [429, 503];
 const TIMEOUT_STATUS = 504;
 
@@ -92,8 +95,8 @@ export class HttpKeyValue implements KeyValue {
       }
       if (response.status !== 412) throw this.#unexpected("PUT", key, response);
       const revision = response.etag === undefined ? 0 : this.#revisionOf("PUT", key, response);
-      // The precondition consists of the revision and the cluster id. If the revision matched, the cluster id
-      // must have been missing or stale, so retry with the new id.
+      // `If-Match` contains the revision and the cluster id. A 412 despite the right revision means that the
+      // cluster id was missing or stale. In that case, retry with the id from the response.
       if (revision !== expectedRevision || tagEnd === this.#tagEnd) return { done: false, revision };
     }
   }
@@ -136,7 +139,7 @@ export class HttpKeyValue implements KeyValue {
         },
       );
       sent.on("error", (error: Error & { code?: string }) => {
-        // Only a refused connection proves that nothing was sent. Bun has its own error code for this.
+        // Only a refused connection proves that nothing was sent. Bun's code is `ConnectionRefused`.
         const refused = error.code === "ECONNREFUSED" || error.code === "ConnectionRefused";
         fail(refused ? "refused" : "unknown", error.message);
       });

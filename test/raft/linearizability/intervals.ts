@@ -1,8 +1,8 @@
 /**
  * Turns operations into the intervals of time in which they must take effect. Revisions make these intervals
- * shorter, because all keys share one counter. A write takes effect after the call of every write with an
- * earlier revision. It also takes effect before the return of every operation whose answer shows the revision
- * of this write or a later one. If an interval ends before it begins, the history is not linearizable.
+ * shorter, because all keys share one counter. For example, the write of revision 7 takes effect after the
+ * writes of revisions 1 to 6 were called, and before any operation returns revision 7 or higher. If an
+ * interval ends before it begins, the history is not linearizable.
  */
 import { mentioned, type Operation, operationText, valueOf } from "./operation.ts";
 import type { Step } from "./register.ts";
@@ -10,7 +10,7 @@ import type { Step } from "./register.ts";
 export interface Interval extends Step {
   readonly operation: Operation;
   readonly from: number;
-  /** If `to` is Infinity, the outcome is unknown, and the operation may never have happened. */
+  /** The end of the interval. Infinity if it is unknown whether the operation took effect. */
   readonly to: number;
 }
 
@@ -92,8 +92,8 @@ export function writtenRevision({ answer }: Interval): number | undefined {
 }
 
 /**
- * The interval of an operation with a known revision. `from` and `to` start as the bounds of `interval`.
- * `disorderOf()` then narrows them using the revision order.
+ * An operation whose answer contains a revision. `from` and `to` are copied from `interval`. For writes,
+ * `disorderOf()` then narrows them.
  */
 interface Shown {
   readonly interval: Interval;

@@ -16,9 +16,7 @@ export interface Register {
 
 export const EMPTY_REGISTER: Register = { value: undefined, revision: 0, exact: true, unseen: false };
 
-/**
- * An operation and its answer. If there is no answer, the operation takes effect, but its result is unknown.
- */
+/** An operation and its answer. A step without an answer is assumed to have taken effect. */
 export interface Step {
   readonly call: Call;
   readonly answer: Answer | undefined;
@@ -28,10 +26,8 @@ export interface Step {
  * Returns the register after `step`, or the same object if nothing changes. Returns undefined if `step` is
  * not possible now.
  *
- * A write with an unknown outcome may be overwritten before any operation shows its effect. The history then
- * looks the same as if the write had never happened, so the search needs to try only that case. Therefore
- * this function does not let such a write be overwritten: it returns undefined for a `set`, and for a
- * `delete` with an unknown outcome.
+ * To prune the search, it also returns undefined if a `set` or an unanswered `delete` would overwrite an
+ * `unseen` write. That order is equivalent to one without the unseen write, which the search tries anyway.
  */
 export function after(register: Register, { call, answer }: Step): Register | undefined {
   switch (call.kind) {

@@ -1,7 +1,4 @@
-/**
- * An atomic map behind a simulated network that delays, loses and refuses calls. The tests of the clients use
- * it.
- */
+/** An atomic map behind a simulated network that delays, loses and refuses calls. Used by clients.test.ts. */
 import { type Clock, sleep } from "../../../src/lib/clock.ts";
 import { FlotillaError } from "../../../src/lib/errors.ts";
 import type { Random } from "../../../src/lib/random.ts";
@@ -18,7 +15,10 @@ export interface Faults {
   readonly refused: number;
   /** How stale reads are, in ms. With 0, reads return the current value. */
   readonly staleMs: number;
-  /** If this is 3, every third write is applied again later. 0 means that no write is repeated. */
+  /**
+   * If this is 3, every third write is applied again later, provided that it is a `set`. 0 means that no
+   * write is repeated.
+   */
   readonly repeatsEvery: number;
 }
 

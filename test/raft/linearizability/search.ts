@@ -2,9 +2,10 @@
  * Searches for a linearizable order of the operations on one key, with Wing and Gong's algorithm and Lowe's
  * memoization ("Testing for linearizability", 2017).
  *
- * This is a depth-first search. In each step it takes an operation that may come before all remaining ones.
- * Calls and returns are in a doubly linked list, from which taken operations are removed. The search never
- * tries the same set of taken operations with the same register twice.
+ * This is a depth-first search. Each step "takes" an operation, that is, appends it to the order. An
+ * operation can be taken only if no remaining operation returned before it was called. Calls and returns are
+ * in a doubly linked list, from which taken operations are removed. The search never tries the same set of
+ * taken operations with the same register twice.
  *
  * Three rules shorten the search. Each skips only orders that are equivalent to another one:
  * - Operations that change nothing are taken as soon as they are possible.
@@ -26,7 +27,7 @@ export interface DeadEnd {
 export interface Found {
   readonly outcome: "linearizable" | "not-linearizable" | "gave-up";
   readonly states: number;
-  /** The dead end at which the fewest operations were left. */
+  /** The furthest point that the search reached before it got stuck. */
   readonly deadEnd: DeadEnd | undefined;
 }
 
@@ -115,7 +116,7 @@ function takeWhatChangesNothing(list: Entries, before: Register): Register {
       if (next === undefined || !isSame(next, register)) continue;
       register = next;
       list.take(index);
-      // Taking this operation may have unblocked others.
+      // Operations that were called after this one returned may now be possible.
       again = true;
     }
   }
@@ -154,8 +155,8 @@ function uncertainOptions(list: Entries, register: Register): number[] {
 }
 
 /**
- * Returns whether `step` can directly follow a write with an unknown outcome and proves that the write
- * happened.
+ * Returns whether `step`, placed directly after a write with an unknown outcome, shows the effect of that
+ * write. `before` and `written` are the register before and after the write.
  */
 function shows(before: Register, written: Register, step: Step): boolean {
   const next = after(written, step);

@@ -146,7 +146,7 @@ describe("node lists that differ", () => {
   });
 });
 
-test("if the coordinator crashes after proposing a cluster, the other nodes form one with its replacement", async () => {
+test("if a node proposes a cluster and crashes, the others form a cluster with the node that replaces it", async () => {
   const sim = new SimRaft(1);
   const options = { bootstrapExpect: 3 };
   const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
@@ -155,7 +155,7 @@ test("if the coordinator crashes after proposing a cluster, the other nodes form
   const receive = raft.frame.bind(raft);
   raft.frame = (session, lane, payload) => {
     isProposed ||= decodeFrame(payload).kind === "propose";
-    // The coordinator never learns that node b has agreed.
+    // Node a, which proposed the cluster, never learns that node b has agreed.
     if (isProposed) sim.hub.block("b", "a");
     receive(session, lane, payload);
   };

@@ -52,7 +52,7 @@ async function demandUnharmed(sim: SimRaft, node: SimRaftNode, raftIds: readonly
 }
 
 describe("a hostile peer", () => {
-  test("a member ignores a removal notice (a `retire` frame) if the sender's log is older than the member's log", async () => {
+  test("a member ignores a removal notice (a `retire` frame) from a peer whose log is behind its own", async () => {
     const [sim, a, b, c] = await served(71);
     const raftIds = sim.nodes.map(({ raftId }) => raftId);
     const clusterId = c.clusterId ?? "";

@@ -61,7 +61,7 @@ describe("nodes without a disk", () => {
     await sim.stop();
   });
 
-  test("if all nodes without a disk restart at once, they form a new, empty cluster", async () => {
+  test("if no node has a disk and all restart at once, they form a new, empty cluster", async () => {
     const sim = new SimRaft(14);
     const nodes = await sim.listed(["a", "b", "c"]);
     await sim.led();
@@ -109,8 +109,8 @@ describe("nodes without a disk", () => {
     await b.start();
     await sim.led();
     await acquire(b, "second");
-    // A re-formed cluster's fencing tokens start at the current time in ms. Virtual time stands still unless
-    // the test advances it.
+    // A new cluster derives its first fencing token from the wall clock. Advance the virtual clock, so that
+    // the next cluster starts with a higher token.
     await sim.clock.advance(1);
     for (const node of nodes) await node.kill();
     for (const node of nodes) await node.start();

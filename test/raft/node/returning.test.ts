@@ -1,4 +1,4 @@
-/** Nodes that stop, return or change their disks at inconvenient moments. */
+/** Tests nodes that stop or restart at inconvenient moments, sometimes with a different disk. */
 import { describe, expect, test } from "bun:test";
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
@@ -11,8 +11,8 @@ import { memberWith } from "../../../src/raft/storage/stored_member.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
 
 /**
- * A long frame that Raft drops, because it is for another cluster. A test sends many copies to saturate a
- * link, as streams would.
+ * A large frame addressed to another cluster, so Raft drops it. A test sends many copies to simulate streams
+ * that saturate the link between two nodes.
  */
 const ELSEWHERE = encodeFrame({
   kind: "message",
@@ -67,7 +67,7 @@ describe("a node that returns", () => {
     const nodes = await sim.listed(["a", "b", "c"]);
     const leader = await sim.led();
     const [returning] = nodes.filter((node) => node !== leader) as [SimRaftNode];
-    // Together these values do not fit into the queue of a link.
+    // Together these values do not fit into the send queue to a peer.
     for (let key = 0; key < 6; key++) await sim.settle(leader.map.set(`k${key}`, new Uint8Array(1_000_000)));
     await returning.kill();
     const stream = (): void => {

@@ -8,7 +8,7 @@ const MIB = 1_048_576;
 
 type Part = RaftFrame & { kind: "part" };
 
-/** One end of a session. It records the frames that are sent. */
+/** One end of a connection between two nodes. It records the frames that are sent. */
 class FakeSession {
   readonly sent: RaftFrame[] = [];
   /** The value that `send()` returns on the `STREAMS` lane. */
@@ -38,7 +38,7 @@ const codeOf = (call: () => unknown): string => {
 };
 
 describe("a frame that is sent in parts", () => {
-  test("a long frame arrives complete, with at most 1 MiB in flight", () => {
+  test("a large frame is split and reassembled, with at most 1 MiB in flight", () => {
     const sender = new Transfers(5), receiver = new Transfers(5);
     const there = new FakeSession(), back = new FakeSession();
     // This payload exceeds the maximum frame size of the links.
@@ -56,7 +56,7 @@ describe("a frame that is sent in parts", () => {
     expect(whole !== undefined && equalBytes(whole, bytes)).toBe(true);
   });
 
-  test("the transfer of a long frame waits while the queue of its link is full, and is not started twice", () => {
+  test("a large frame waits while the send queue is full, and is sent once even if send() is repeated", () => {
     const sender = new Transfers(5), there = new FakeSession(), bytes = new Uint8Array(100_000);
     there.result = "full";
     sender.send(there.session, "welcome", bytes);
@@ -65,13 +65,13 @@ describe("a frame that is sent in parts", () => {
     there.result = "sent";
     sender.resume();
     expect(there.sent.map((part) => (part as Part).content.byteLength)).toEqual([PART_BYTES, 34_464]);
-    // In a new session, the transfer starts from the beginning.
+    // After a reconnect, the transfer starts from the beginning.
     sender.down(there.session);
     sender.send(there.session, "welcome", bytes);
     expect(there.sent).toHaveLength(4);
   });
 
-  test("a receiver refuses a part that is empty, exceeds its frame's announced length, or starts too many concurrent transfers", () => {
+  test("the receiver of a split frame refuses empty parts, excess bytes and too many concurrent transfers", () => {
     const content = new Uint8Array(10), part = { kind: "part", total: 15, content } as const;
     const { session } = new FakeSession();
     const receiver = new Transfers(5);

@@ -16,8 +16,8 @@ export interface Disturbed {
 const TURNS = 40;
 
 /**
- * Writes on both nodes while random faults happen, and then ends the faults. Throws if a term had two
- * leaders, if an acknowledged write is lost, or if no leader is elected after the faults.
+ * Keeps writing through both nodes while it injects random faults, and then ends the faults. Throws if a term
+ * had two leaders, if an acknowledged write is lost, or if no leader is elected after the faults.
  */
 export async function survive(seed: number, world: Disturbed): Promise<{ terms: number; writes: number }> {
   const { sim, nodes } = world;

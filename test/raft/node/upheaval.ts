@@ -25,8 +25,8 @@ export interface Upheaval {
    */
   readonly counted: boolean;
   /**
-   * Whether any number of nodes may lose their storage at once. If false, only a minority may, and only while
-   * the cluster is healthy.
+   * Whether any number of nodes may lose their storage at once. If false, one node is killed at a time, and
+   * the cluster recovers before the next fault.
    */
   readonly reckless: boolean;
   /** Number of random faults. */
@@ -41,7 +41,9 @@ export interface Outcome {
   readonly harms: readonly string[];
 }
 
-/** Runs a plan. If a guarantee is violated, throws an error with the plan and its faults. */
+/**
+ * Runs one simulation. If a guarantee is violated, throws an error that lists `plan` and the injected faults.
+ */
 export async function upheave(plan: Upheaval): Promise<Outcome> {
   const run = new Run(plan);
   try {
@@ -360,7 +362,10 @@ class Run {
     for (const node of nodes) await this.#start(node);
   }
 
-  /** Kills a node and sometimes changes its disk. Returns a description of what happened to the disk. */
+  /**
+   * Kills a node and sometimes wipes its disk or swaps in an old one. Returns a description of what happened
+   * to the disk.
+   */
   async #kill(node: SimRaftNode): Promise<string> {
     const { reckless } = this.#plan, random = this.#random;
     if (node.runs) await node.kill();

@@ -29,7 +29,7 @@ async function witnessed(
   return { sim, nodes: nodes as Three };
 }
 
-/** Waits until all `nodes` report the witness w as the only witness, with a vote and the status `wanted`. */
+/** Waits until all `nodes` report that w is the only witness, is a voter and has the given status. */
 async function voting(sim: SimRaft, nodes: readonly SimRaftNode[], wanted = "up"): Promise<void> {
   const reportsWitness = ({ raft }: SimRaftNode): boolean => {
     const [first, second] = raft.view().members.filter(({ witness }) => witness);

@@ -36,7 +36,7 @@ async function leaderFirst(sim: SimRaft, [a, b]: Two): Promise<Two> {
   return await sim.led() === a ? [a, b] : [b, a];
 }
 
-/** Makes the witness lose its record. */
+/** Erases the Raft state that the witness has stored. */
 async function loseRecord(sim: SimRaft, { redis }: SimRaftOptions): Promise<void> {
   redis?.flush();
   const witness = sim.nodes.find(({ isWitness }) => isWitness);
@@ -45,7 +45,6 @@ async function loseRecord(sim: SimRaft, { redis }: SimRaftOptions): Promise<void
   await witness?.start();
 }
 
-/** Makes the witness unreachable. */
 async function makeUnreachable(sim: SimRaft, { redis }: SimRaftOptions): Promise<void> {
   for (const nodeId of ["a", "b"]) redis?.cut.add(nodeId);
   await sim.nodes.find(({ isWitness }) => isWitness)?.kill();
@@ -73,7 +72,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
     },
   );
 
-  test("if a node lacks the latest entry, it waits until the other node returns with its log", async () => {
+  test("if the surviving node lacks the latest entry, there is no leader until the other returns", async () => {
     const { sim, nodes } = await witnessed(kind, 62, { disk: true });
     const [leader, other] = await leaderFirst(sim, nodes);
     sim.hub.cut(leader.nodeId, other.nodeId);
@@ -169,7 +168,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
   test(
     "the nodes elect a leader again after the leader was killed during writes and restarted without its log",
     async () => {
-      // Both `npm test` and `npm run verify` use seed 8, with which the nodes have to re-form their cluster.
+      // Both the short and the long range include seed 8, which makes the nodes re-form their cluster.
       const first = scale(7, 1), last = scale(8, 150);
       let slowestMs = 0, reformed = 0;
       for (let seed = first; seed <= last; seed++) {

@@ -35,7 +35,7 @@ export function isSettled(views: readonly (RaftView | undefined)[]): boolean {
   return agreedLeader(views, views.length)?.agreeing.length === views.length && commits.size === 1;
 }
 
-/** Describes a view for error messages. Returns undefined if `view` is undefined. */
+/** Formats a node's view of the cluster for an error message. Returns undefined if `view` is undefined. */
 export function viewText(view: ClusterView | undefined): string | undefined {
   if (view === undefined) return undefined;
   const { nodeId, role, leaderId, term, commitIndex, raft: { status, reason } } = view;

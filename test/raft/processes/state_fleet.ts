@@ -47,14 +47,14 @@ export class StateNode {
   }
 
   /**
-   * True from `start()` to `kill()`, even if the process has exited, so that tests notice a node that
-   * crashed.
+   * True from `start()` to `kill()`. It stays true if the process crashes, so that tests do not mistake a
+   * crash for a deliberate kill.
    */
   get running(): boolean {
     return this.#child !== undefined;
   }
 
-  /** The output of the current process. */
+  /** What the node has printed since it was last started. Empty after `kill()`. */
   get output(): string {
     return this.#child?.output ?? "";
   }
@@ -186,7 +186,8 @@ export class StateFleet implements AsyncDisposable {
   }
 
   /**
-   * Waits until `condition` is true. If it times out or throws, the error shows the last view of each node.
+   * Waits until `condition` is true. If it times out or throws, the error shows each node's current view of
+   * the cluster.
    */
   async until(
     what: string,

@@ -12,8 +12,8 @@ import { describeConfiguration, describeProgress } from "./describe.ts";
 import { type Command, type Directive, flagOf, ScriptError } from "./script.ts";
 
 /**
- * Returns a function that runs a directive and returns its output. Every directive increases the last index
- * of the log by one, so the output shows when a member was added.
+ * Returns a function that runs a directive and returns its output. Each directive counts as one log entry, so
+ * a member's `next` index in the output shows which directive added the member.
  */
 export function confChangeRunner(): (directive: Directive) => string {
   const tracker = new Tracker(RAFT_DEFAULTS);

@@ -14,8 +14,8 @@ import type {
 } from "../../../src/raft/core/types.ts";
 
 /**
- * The context that marks a configuration change in the old format of etcd (v1). The core has only one format,
- * but scripts distinguish two.
+ * A configuration change with this `context` value stands for a change in etcd's old format (v1). The core
+ * has only one format, but scripts distinguish two.
  */
 export const V1_CONTEXT: Uint8Array = new TextEncoder().encode("v1");
 

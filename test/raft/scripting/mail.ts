@@ -34,10 +34,7 @@ export class Mail {
   }
 }
 
-/**
- * Returns the error that etcd returns in place of this `StepResult`, or undefined for results that etcd only
- * logs.
- */
+/** Translates `result` into etcd's error message. Returns undefined if etcd would return no error. */
 function failure({ type }: Message, result: StepResult): string | undefined {
   const isResponse = type.endsWith("-response");
   if (isResponse && result === "unknown-peer") return NO_PEER;

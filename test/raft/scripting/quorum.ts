@@ -16,7 +16,7 @@ import { type Command, type Directive, numberFrom, ScriptError, valuesOf } from 
 
 const VOTES: Record<VoteResult, string> = { won: "VoteWon", lost: "VoteLost", pending: "VotePending" };
 
-/** How etcd prints each vote in its error message about a wrong number of votes. */
+/** The digit that etcd prints for each vote in its "mismatched input" error. */
 const AS_NUMBERS: Readonly<Record<string, string>> = { _: "0", n: "1", y: "2" };
 
 export function runQuorum({ command }: Directive): string {
@@ -31,8 +31,8 @@ export function runQuorum({ command }: Directive): string {
     const input = words.map((word) => AS_NUMBERS[word] ?? word).join(" ");
     return `error: mismatched input (explicit or _) for voters map[${known}]: [${input}]`;
   }
-  // One word for each voter, in the order in which the script first names the voters. `_` means that the
-  // voter has not answered.
+  // `words` has one vote or log index for each voter, in the order of `ids`. `_` means that the voter has not
+  // answered.
   const said = new Map(
     ids.map((id, place) => [id, words[place] ?? "_"] as const).filter(([, word]) => word !== "_"),
   );

@@ -99,7 +99,7 @@ export function flagOf(command: Command, key: string): boolean {
   throw new ScriptError(`parsing ${JSON.stringify(value)}: invalid syntax`);
 }
 
-/** Returns the arguments without `=` as numbers. */
+/** Parses the positional arguments as numbers. Skips `key=value` arguments. */
 export function plainNumbers({ args }: Command): number[] {
   return args.filter(({ values }) => values.length === 0).map(({ key }) => numberFrom(key));
 }

@@ -174,10 +174,7 @@ export class Checker {
     this.#history.commit(entry, byTerm);
   }
 
-  /**
-   * Checks the leaders of later terms that were elected before the simulator noticed this commit. They must
-   * have the entry too.
-   */
+  /** Checks that every current leader of a term after `byTerm` has the newly committed entry. */
   #checkLaterLeaders(index: number, entryTerm: number, byTerm: number): void {
     for (const { raw, raftId } of this.#machines) {
       const status = raw?.status();
@@ -196,8 +193,8 @@ export class Checker {
     if (raw === undefined) return;
     const { inflightMessagesMax, inflightBytesMax, messageBytesMax } = this.#limits;
     for (const [id, { inflights, match, next }] of raw.progress()) {
-      // The last message in flight may exceed `inflightBytesMax`. It may also consist of a single entry that
-      // is longer than `messageBytesMax`.
+      // The bytes in flight may exceed `inflightBytesMax` by one message. That message may itself exceed
+      // `messageBytesMax` if it holds a single large entry.
       const bytesMax = inflightBytesMax + Math.max(messageBytesMax, DATA_BYTES_MAX);
       if (inflights.count > inflightMessagesMax || inflights.bytes > bytesMax) {
         fail(

@@ -1,6 +1,6 @@
 /**
- * A simulated disk with a write cache. Writes can be read immediately, but survive a crash for certain only
- * after a sync. A crash undoes a random number of the latest writes since the last sync.
+ * A simulated disk with a write cache. A write is readable at once, but durable only after a sync. A crash
+ * loses a random number of the most recent unsynced writes.
  */
 import { EMPTY_CONF_STATE } from "../../../src/raft/core/configuration.ts";
 import { limited } from "../../../src/raft/core/size.ts";

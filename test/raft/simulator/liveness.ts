@@ -25,12 +25,11 @@ interface Answered {
 
 /**
  * Checks that the cluster recovers, and throws if it does not. Returns false without a check if no quorum can
- * be repaired or if the plan has no pre-votes.
+ * be repaired or if the plan disables pre-vote.
  *
- * Without pre-votes, the recovery depends on chance. If a voter lacks entries and knows only an older
- * configuration, it starts one election after another. Each election raises the voter's term. Another
- * candidate could win with the vote of this voter, but does not learn the voter's higher term. The voter then
- * ignores the candidate's requests, because their term is too low.
+ * Without pre-vote, recovery depends on chance. Suppose that voter A lacks entries and knows only an older
+ * configuration. It campaigns again and again, which raises its term. Candidate B needs A's vote, but never
+ * learns A's term. So A ignores B's vote requests as stale.
  */
 export function checkLiveness(world: World): boolean {
   if (world.plan.options.preVote !== true) return false;

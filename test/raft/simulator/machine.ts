@@ -36,8 +36,8 @@ export class Machine {
   writing: Ready | undefined;
   state: AppliedState = FRESH;
   /**
-   * The last configuration change that the member was asked to propose in this run. The change may exist only
-   * in memory.
+   * The last configuration change that the member was asked to propose since it booted. The change may not be
+   * on the disk yet.
    */
   asked: ConfChange | undefined;
   /** Whether the machine has failed permanently. */

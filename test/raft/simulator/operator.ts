@@ -28,7 +28,7 @@ export function startOperator(world: World, until: number): void {
   next();
 }
 
-/** Asks a member that considers itself the leader for a configuration change. */
+/** Proposes a configuration change on one of the members that consider themselves the leader. */
 export function operate(world: World): void {
   const leaders = world.machines.filter(({ raw, pausedUntil }) =>
     pausedUntil <= world.now && raw?.status().softState.role === "leader"
@@ -49,8 +49,8 @@ function nextChange(world: World, configuration: Configuration): ConfChange | un
   if (isJoint(configuration)) return { transition: "auto", steps: [], context: NOTHING };
   const lost = lostMembers(world.machines, configuration);
   if (lost.length > 0) return replacement(world, configuration, lost);
-  // This leader may not know the latest committed configuration yet. If a member of that configuration has
-  // lost its disk, that member must be replaced before any other change. So the operator waits.
+  // A member that has lost its disk must be replaced before any other change. If this leader's configuration
+  // is outdated and lacks that member, the operator waits.
   if (lostMembers(world.machines, world.history.configuration).length > 0 || world.plan.changeEveryMs === 0) {
     return undefined;
   }
@@ -72,8 +72,8 @@ function lostMembers(machines: readonly Machine[], { voters, learners }: Configu
 }
 
 /**
- * Returns a joint change that removes the members that have lost their disk, and adds the new members of the
- * same machines.
+ * Returns a joint-consensus change that removes the `lost` members. It adds the same number of voters, from
+ * the machines that are not members.
  */
 function replacement(world: World, configuration: Configuration, lost: readonly number[]): ConfChange {
   const members = new Set([...voterIds(configuration.voters), ...configuration.learners]);

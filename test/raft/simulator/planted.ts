@@ -17,8 +17,8 @@ export interface PlantedBug {
   /** Matches the names of the invariants that the bug may violate. */
   readonly breaks: RegExp;
   /**
-   * A seed that found the bug quickly. The test tries this seed first. If a change of the core or the
-   * simulator makes this seed miss the bug, the test tries all others.
+   * A seed that found the bug quickly. The test tries this seed first. If it no longer finds the bug, the
+   * test tries the seeds 1 to `HUNT_SEEDS_MAX`.
    */
   readonly seed: number;
 }
@@ -116,7 +116,7 @@ export async function plant({ name, file, right, wrong }: PlantedBug): Promise<C
     cpSync(new URL("lib", source), join(folder, "lib"), { recursive: true });
     cpSync(new URL("raft/core", source), join(folder, "raft/core"), { recursive: true });
     const target = join(folder, "raft/core", file);
-    // The formatter may have put the line breaks in other places.
+    // Match any whitespace between words, so that reformatting the core does not break the match.
     const pattern = new RegExp(
       right.split(/\s+/).map((word) => word.replace(/[.*+?^${}()|[\]\\]/g, "\\$&")).join("\\s+"),
       "g",

@@ -45,18 +45,15 @@ export class Post {
   }
 
   /**
-   * Sends a snapshot as a stream. The sender learns later whether the snapshot arrived. This information may
-   * be wrong, because the link can fail in the meantime.
+   * Sends a snapshot, and later tells the sender whether it arrived. If the link is cut while the snapshot is
+   * in flight, the sender is wrongly told that it arrived.
    */
   #stream(from: Machine, message: Message, to: Machine | undefined): void {
     const arrives = to !== undefined && this.#transmit(message, from.index, to);
     this.#later(from, () => from.raw?.reportSnapshot(message.to, arrives));
   }
 
-  /**
-   * Reports a result to the member on `machine` after a random delay, unless the machine has crashed
-   * meanwhile.
-   */
+  /** Calls `tell` after a random delay, unless `machine` has crashed by then. */
   #later(machine: Machine, tell: () => void): void {
     const world = this.#world;
     const { run } = machine;

@@ -11,7 +11,10 @@ export interface Outcome {
   readonly seed: number;
   readonly steps: number;
   readonly committed: number;
-  /** Whether the cluster recovered after the faults. This is false if no quorum could be repaired. */
+  /**
+   * Whether the cluster recovered after the faults. Also false if recovery was not checked: see
+   * `checkLiveness()`.
+   */
   readonly recovered: boolean;
   /** The invariant violation or thrown error. Undefined if the simulation passed. */
   readonly failure: string | undefined;
@@ -35,7 +38,7 @@ export function simulate(seed: number, core: Core = realCore, trace?: (line: str
     world.runUntil(plan.chaosMs);
     recovered = checkLiveness(world);
   } catch (thrown) {
-    // Any error of the core is a failure too, because the core must never throw here.
+    // An exception from the Raft core fails the simulation, just as a violated invariant does.
     failure = thrown instanceof Error ? thrown.stack ?? thrown.message : String(thrown);
   }
   return { seed, steps: world.steps, committed: world.history.maxCommitted, recovered, failure };

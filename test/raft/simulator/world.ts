@@ -229,7 +229,7 @@ export class World extends Timeline {
     raw.advance();
   }
 
-  /** Delivers a message to `machine`. */
+  /** Delivers a message. Queues it if `machine` is paused, and drops it if `machine` is down. */
   receive(machine: Machine, message: Message): void {
     const { raw } = machine;
     if (raw === undefined || machine.raftId !== message.to) return;

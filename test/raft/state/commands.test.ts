@@ -120,7 +120,7 @@ describe("encoding of commands", () => {
     expect(decoded(Uint8Array.from(bytes))).toBeUndefined();
   });
 
-  test("a command is not malformed if its key is far too long: every node decodes it and answers with `too-large`", () => {
+  test("a command with an oversized key is still decoded, and its result is `too-large`", () => {
     const key = "k".repeat(1_048_576);
     expect(new Replica().result({ kind: "delete", key })?.kind).toBe("too-large");
   });
@@ -152,7 +152,7 @@ describe("entries that are not commands", () => {
     change: undefined,
   };
 
-  test("an entry has no result and changes nothing if it is not a command", () => {
+  test("a log entry that cannot be decoded has no result and changes nothing", () => {
     const replica = new Replica();
     replica.apply({ kind: "open-session", session: 3 });
     replica.set("a", "1");

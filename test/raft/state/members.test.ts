@@ -14,7 +14,7 @@ describe("members in the replicated state", () => {
     expect(replica.state.member(5)).toBeUndefined();
   });
 
-  test("`set-member` adds or replaces the entry of a raftId, and does not change the map", () => {
+  test("`set-member` adds or replaces the member with that raftId, and does not change the map", () => {
     const replica = new Replica();
     for (const raftId of [5, 3, 8]) replica.apply({ kind: "set-member", member: member(raftId) });
     const changed = member(3, { status: "draining", publicUrl: null, nodeId: "other", witness: true });

@@ -148,8 +148,8 @@ describe("the replicated state", () => {
         } else if (chance < 0.15) {
           const [first] = proposer.waiting.values();
           const bytes = mutated(first?.bytes ?? utf8("?"), [1 + randomBelow(random, 1e6)]);
-          // Apply only undecodable bytes. Decodable ones would be a valid command, which the model would have
-          // to apply too.
+          // Skip the corrupted bytes if they happen to be a valid command, because the model would not know
+          // about that command.
           if (bytes.byteLength > 0 && new Replica().take(bytes).envelope === undefined) both(bytes);
         } else if (chance < 0.55 && proposer.waiting.size > 0) {
           const sequences = [...proposer.waiting.keys()];

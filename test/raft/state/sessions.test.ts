@@ -88,7 +88,7 @@ describe("sessions", () => {
     expect(replica.state.get("a")).toBeUndefined();
   });
 
-  test("a command below the highest `doneBelow` of its session is not applied, even if a later command has a lower `doneBelow`", () => {
+  test("a session's `doneBelow` never decreases, so older sequence numbers still count as duplicates", () => {
     const replica = opened(7);
     replica.apply(set("a"), 7, 10, 9);
     replica.apply(set("b"), 7, 11, 2);

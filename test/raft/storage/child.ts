@@ -1,5 +1,5 @@
 /**
- * A child process of storage.mixed.test.ts with a storage. Its arguments are an action and a folder:
+ * The child process that storage.mixed.test.ts starts. It opens the storage in FOLDER and runs one action:
  * - `write FOLDER FIRST` makes the changes of histories.ts, beginning with number FIRST, until a change
  *   fails. It prints the number of each change.
  * - `read FOLDER` prints a hash of the content.
@@ -37,7 +37,7 @@ try {
     storage.close();
     say("reset");
   } else {
-    // The timer keeps the storage reachable. Otherwise garbage collection could close the storage.
+    // The timer holds a reference to the storage, so that garbage collection cannot close it.
     setInterval(() => storage.lastIndex(), 1_000);
   }
 } catch (thrown) {

@@ -1,4 +1,4 @@
-/** Tests that every storage must pass, whether it is on disk or in memory. */
+/** Runs the same tests on the SQLite storage and the in-memory storage. */
 import { afterAll, describe, expect, test } from "bun:test";
 import { systemRandom } from "../../../src/lib/random.ts";
 import { MemoryRaftStorage, type RaftStorage, type Writable } from "../../../src/raft/storage/storage.ts";
@@ -85,7 +85,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a snapshot from the leader replaces the log, and entries of the same `Ready` follow the snapshot", async () => {
+  test("a snapshot from the leader replaces the log, then the entries of the same `Ready` are appended", async () => {
     const storage = await filled();
     const snapshot = snapshotOf(9, 4);
     storage.write(ready({ snapshot, entries: [normal(10, 4)], hardState: { term: 4, vote: 0, commit: 9 } }));
@@ -102,7 +102,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a storage returns a commit index that was written without entries, and keeps it after the next write", async () => {
+  test("a commit index written on its own is readable at once and survives the next write", async () => {
     const storage = await filled();
     storage.write(ready({ hardState: { term: 3, vote: 2, commit: 5 }, mustSync: false }));
     expect(storage.initialState().hardState).toEqual({ term: 3, vote: 2, commit: 5 });

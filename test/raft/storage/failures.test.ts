@@ -82,7 +82,7 @@ describe("a full disk", () => {
     },
   );
 
-  test("after a failed change, the storage refuses all other changes until it is opened again", async () => {
+  test("after a write fails, the storage refuses all changes until it is reopened", async () => {
     const { db, folder, storage } = await open();
     db.exec("PRAGMA max_page_count = 20");
     expect(() => write(storage, 4, LARGE)).toThrow("is full");
@@ -111,7 +111,7 @@ describe("a full disk", () => {
 });
 
 describe("a disk that is not mounted any more", () => {
-  test("if the file of a failed storage is missing, no empty storage is created in its place", async () => {
+  test("reopening a storage whose file is missing fails instead of creating an empty one", async () => {
     const { folder, storage } = await open();
     storage.close();
     renameSync(folder, `${folder}-away`);

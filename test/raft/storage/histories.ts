@@ -45,9 +45,10 @@ export async function digestOf(storage: RaftStorage): Promise<string> {
 }
 
 /**
- * Applies change `number` of a test history. The change depends only on `number` and the content of the
- * storage. It appends 1 to 20 entries (sometimes in place of existing ones), stores a snapshot from a leader,
- * or compacts the log. Each write stores `number` as the vote, so the content is different after each change.
+ * Applies the nth change of a deterministic sequence, where n is `number`. The change depends only on
+ * `number` and the content of the storage. It appends 1 to 20 entries (sometimes in place of existing ones),
+ * stores a snapshot from a leader, or compacts the log. Each write stores `number` as the vote, so the
+ * content is different after each change.
  */
 export function change(storage: RaftStorage, number: number): void {
   const random = seededRandom(number);

@@ -63,7 +63,7 @@ test("a node can use one folder as a member, then as a witness, and then as the 
   again.close();
 });
 
-test("a member starts with no cluster and an empty log in a folder that only a witness has used", async () => {
+test("if only a witness has used a folder, a member finds no cluster and an empty log there", async () => {
   const folder = emptyFolder(), table = await recordsIn(folder);
   table.create("r", "1");
   table.close();

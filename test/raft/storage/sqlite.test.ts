@@ -1,6 +1,6 @@
 /**
- * Tests the file in which a member stores its data: the name and the owner of the file, and which files are
- * refused.
+ * Tests the file in which a member stores its data: how it is named, which node it belongs to, and which
+ * files are refused.
  */
 import { afterAll, describe, expect, test } from "bun:test";
 import { copyFileSync, existsSync, mkdirSync, readdirSync, truncateSync, writeFileSync } from "node:fs";

@@ -47,8 +47,8 @@ class Expected {
   }
 
   /**
-   * Returns `kept` or `kept + 1`, whichever change leaves the storage with the hash `digest`. Throws if
-   * neither does.
+   * Identifies the last stored change from the content hash `digest`. It must be `kept` (the last
+   * acknowledged change) or `kept + 1`. Throws otherwise.
    */
   async lastOf(digest: string, kept: number): Promise<number> {
     for (const number of [kept, kept + 1]) if (await this.after(number) === digest) return number;
@@ -90,7 +90,7 @@ test(
 
 test("on Deno, the storage needs only the permissions to read and to write its folder", async () => {
   const folder = emptyFolder();
-  // Only the modules that the test imports need `--allow-env` and `--allow-sys`; the storage does not.
+  // `--allow-env` and `--allow-sys` are for the test helpers. The storage needs neither.
   const flags = [
     "--allow-read",
     `--allow-write=${folder}`,

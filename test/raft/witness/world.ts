@@ -197,7 +197,7 @@ export class WitnessWorld {
     if (record.term < before.term) throw new Error("the witness's term decreased");
     for (const reply of replies) {
       if (reply.type === "vote-response" && !reply.reject) this.#voted(reply.term, reply.to);
-      // The reply may be lost although the record has changed.
+      // The reply may be lost even though the witness has already stored its new state.
       if (this.#random.float() < 0.95) this.#post(reply);
     }
   }

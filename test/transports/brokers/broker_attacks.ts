@@ -21,7 +21,10 @@ const NAMES = ["tell-tale-node-a", "tell-tale-node-b"] as const;
 const CLUSTER_NAME = "tell-tale-cluster";
 const SECRET = "tell-tale-secret";
 const PAYLOAD = "tell-tale-payload";
-/** The attacker sends `FORGED` packets. Every node must drop at least `DROPPED` of each kind. */
+/**
+ * `FORGED` is the number of packets that the attacker forges. `DROPPED` is the minimum that every node must
+ * drop for each of three reasons: replayed, malformed and unencrypted.
+ */
 const FORGED = scale(800, 3_000);
 const DROPPED = scale(20, 100);
 
@@ -35,8 +38,8 @@ interface Place {
 }
 
 /**
- * Registers the tests. They call `rabbitMq` when they run. No other cluster may use that RabbitMQ server at the
- * same time.
+ * Registers the attack tests. `rabbitMq` returns the server to attack, and is not called until the tests run.
+ * No other cluster may use that server at the same time.
  */
 export function survivesAttacks(rabbitMq: () => RabbitMq): void {
   let redis: Redis;
@@ -173,13 +176,13 @@ function attacks(place: Place): void {
             }
             break;
           default:
-            // A recorded message, which may have been published on the other broker.
+            // Replay the message on a random channel, which may be on the other broker.
             await other.spy.publish(other.channel, message);
         }
         await spy.publish(channel, altered);
         if (count % 100 === 0) await sleep(systemClock, 10);
       }
-      // The nodes receive these packets during the loop and for a while after it.
+      // Some of the attacker's packets may still be in flight.
       await until(
         `each node to drop ${DROPPED} replayed, ${DROPPED} malformed and ${DROPPED} unencrypted packets`,
         () =>

@@ -22,7 +22,7 @@ const SEND_MS = scale(20, 5);
  */
 const START_STOP_MS_MAX = 20_000;
 
-/** The progress of the stream. Its bytes depend on their position, so that the receiver can check them. */
+/** The progress of the stream. Each byte is computed from its offset, so the receiver can verify the data. */
 interface Streaming {
   /** How many bytes of the stream have arrived. */
   received: number;
@@ -166,9 +166,9 @@ export class BrokerCluster implements AsyncDisposable {
   }
 
   /**
-   * Stops sending and waits for the outcomes of all calls. Returns the violations found (`wrong`, empty if
-   * all is well), how many messages were delivered and how many had another outcome, and the outcome of the
-   * stream.
+   * Stops sending and waits for the outcome of every message and of the stream. In the result, `wrong` lists
+   * the violations, `delivered` and `other` count the messages by outcome, and `stream` is the stream's
+   * outcome.
    */
   async verdict(): Promise<
     { wrong: string[]; delivered: number; other: number; stream: string | undefined }

@@ -13,8 +13,8 @@ const ROUND_MS = 60_000;
 const BEFORE: number = scale(15, 50);
 const AFTER: number = scale(15, 50);
 /**
- * The maximum number of broker-related lines that a node may log during one fault. Duplicates are not
- * allowed.
+ * The maximum number of broker-related lines that a node may log during one fault. No line may be logged
+ * twice.
  */
 const LINES_MAX = 6;
 

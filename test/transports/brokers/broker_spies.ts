@@ -14,7 +14,7 @@ export interface Recorded {
 export interface Spy extends AsyncDisposable {
   /** All messages that were published so far, including those of the spy. */
   readonly published: readonly Recorded[];
-  /** Everything else that the broker reveals: commands, queues, connections. */
+  /** Returns the metadata that the broker reveals: commands, queues, connections. */
   text(): Promise<string>;
   publish(channel: string, message: Buffer): Promise<void>;
 }

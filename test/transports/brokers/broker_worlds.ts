@@ -54,8 +54,8 @@ async function harass(brokers: ReadonlySet<Broker>, channels: readonly string[])
         const message = round % 7 === 0
           ? hex(random.bytes(round % 20))
           : kind + address + hex(random.bytes(round));
-        // Publishes no packets (kind 0x11) that name a real node as their sender. The links would reject them,
-        // but this suite runs without links.
+        // Skip packets (kind 0x11) that name a real node as their sender. Only the link layer can detect such
+        // a forgery, and this suite runs without it.
         if (!message.startsWith("11") || !channels.includes(`flotilla:${address}`)) {
           await outsider.publish(channel, new Uint8Array(Buffer.from(message, "hex")));
         }

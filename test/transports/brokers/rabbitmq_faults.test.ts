@@ -26,7 +26,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
   const evaluate = (erlang: string) => async () => void await rabbitMq.evaluate(erlang);
   const killed: Fault = { what: "is killed and started again", harm: () => rabbitMq.server.restart() };
   survivesFaults("rabbitmq", overTcp, [
-    // `npm test` does not kill RabbitMQ, because it needs ten seconds to start again.
+    // RabbitMQ takes ten seconds to restart, so `npm test` skips this fault.
     ...(full ? [killed] : []),
     {
       what: "hangs until every node has noticed it",
@@ -95,7 +95,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
   }
 
   test("a node connects even if RabbitMQ deletes the exchange just before the node binds a queue to it", async () => {
-    /** The class and method of `queue.bind` in a frame (AMQP 0-9-1, section 1.7.2.3). */
+    /** Whether the frame has the class id and method id of `queue.bind` (AMQP 0-9-1, section 1.7.2.3). */
     const isBind = (bytes: Uint8Array): boolean => bytes[8] === 50 && bytes[10] === 20;
     let deleted = false;
     const { connection, received, lost } = await connected(async (bytes) => {

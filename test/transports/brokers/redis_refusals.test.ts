@@ -37,7 +37,7 @@ describe.skipIf(withoutBrokers)("a connection to Redis", () => {
   }, PATIENCE_MS);
 
   test(
-    "a connection to Redis fails when Redis is a replica, and is closed when Redis becomes one",
+    "connecting to a Redis replica fails, and an open connection is closed when Redis becomes a replica",
     async () => {
       await using master = await startRedis();
       await using replica = await startRedis();
