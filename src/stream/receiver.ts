@@ -277,7 +277,7 @@ export class Receiver implements TargetHost {
     if (assembly.bytes <= this.#assemblyBytesMax) return;
     const targets = this.#targets.filter((target) => target instanceof MessageTarget && !target.ended);
     const isTooLarge = assembly.bytes > this.#messageBytes;
-    if (!isTooLarge && this.#growAssembly(targets, assembly.bytes)) return;
+    if (targets.length > 0 && !isTooLarge && this.#growAssembly(targets, assembly.bytes)) return;
     this.#assembly = undefined;
     const reason = isTooLarge
       ? this.#tooLarge()

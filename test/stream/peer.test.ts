@@ -1,5 +1,6 @@
 /** Tests `StreamPeer` with a lane that is full, and with a peer that breaks the protocol. */
 import { describe, expect, test } from "bun:test";
+import { encodeCredit } from "../../src/client_protocol.ts";
 import { ClientMemory } from "../../src/connection/client_memory.ts";
 import { Outbox, OUTBOX_DEFAULTS } from "../../src/connection/outbox.ts";
 import { type Bytes, concatBytes } from "../../src/lib/bytes.ts";
@@ -455,4 +456,21 @@ test("a finished stream leaves no listener on its connection", () => {
   expect(listeners.size).toBeGreaterThan(0);
   fixture.peer.fromCaller(encodeEnd(0, { bytes: 0, chunks: 0, checksum: checksumOf() }));
   expect(listeners.size).toBe(0);
+});
+
+test("a stream stops collecting a whole message when its last plain client has gone", async () => {
+  const fixture = new Fixture();
+  fixture.connect(new FakeSink(fixture.clock));
+  fixture.connect(new FakeSdk(fixture.clock));
+  const [plain, sdk] = fixture.outboxes as [Outbox, Outbox];
+  fixture.peer.fromCaller(encodeOpen(0, { ...OPENING, handles: [0, 1] }));
+  plain.retire();
+  await fixture.clock.advance(0);
+  const reservedBytes = fixture.memory.used;
+  for (let chunks = 1; chunks <= 20; chunks++) {
+    fixture.peer.fromCaller(dataFrame(0, pattern(30_000)));
+    fixture.local.clientFrame(sdk, encodeCredit(0, chunks * 30_000, chunks));
+    await fixture.clock.advance(0);
+  }
+  expect(fixture.memory.used).toBe(reservedBytes);
 });
