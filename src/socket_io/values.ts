@@ -2,33 +2,48 @@ import { Buffer } from "node:buffer";
 import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 
-/** The sequence of keys that locates a nested value. */
-type Path = readonly (string | number)[];
+type Binary = ArrayBuffer | ArrayBufferView;
+type Key = string | number;
+
 /**
- * `path` is a `Path` as JSON. CBOR would change a key that has a lone surrogate or a byte order mark. A client
- * could then make the path lead to another object, such as `Object.prototype`.
+ * One step of a depth-first walk to all binary values. `key` is a key of the object that the walk last entered
+ * at `depth`. With `index`, the attachment with that index belongs there. Without it, the walk enters the
+ * object under the key.
  */
-type Attachment = readonly [path: string, bytes: Uint8Array];
+type Step = readonly [depth: number, key: Key, index?: number];
+
+/**
+ * The binary parts of a value. Attachments and the keys that lead to them are not repeated, because a client
+ * can refer to one attachment thousands of times. A packet of 1 MB would otherwise grow to gigabytes.
+ */
+interface Attachments {
+  readonly indexes: Map<Binary, number>;
+  readonly steps: Step[];
+}
 
 /**
  * Encodes an application value for other servers, with Socket.IO's semantics: JSON, but binary data is
  * preserved. Like Socket.IO, throws if the value cannot be serialized.
  */
 export function encodeValue(value: unknown): Bytes {
-  const attachments: Attachment[] = [];
-  const json = JSON.stringify({ value: hasBytes(value) ? detach(value, ["value"], attachments) : value });
-  return encodeCbor([json, attachments]);
+  const attachments: Attachments = { indexes: new Map(), steps: [] };
+  const detached = hasBytes(value) ? detach(value, 0, "value", attachments) : value;
+  // The steps are JSON, too, so that their keys arrive exactly like those of the value. A changed key could
+  // lead to another object, such as `Object.prototype`.
+  const json = JSON.stringify({ value: detached, steps: attachments.steps });
+  return encodeCbor([json, [...attachments.indexes.keys()].map(bytesOf)]);
 }
 
 /** Decodes what `encodeValue()` has returned. Each byte array in it is a Buffer, as Socket.IO promises. */
 export function decodeValue(encoded: Uint8Array): unknown {
-  const [json, attachments] = decodeCbor(encoded) as [string, Attachment[]];
-  const root = JSON.parse(json) as { value?: unknown };
-  for (const [pathJson, bytes] of attachments) {
-    const path = JSON.parse(pathJson) as Path;
-    let parent = root as Record<string | number, unknown>;
-    for (const key of path.slice(0, -1)) parent = parent[key] as typeof parent;
-    parent[path.at(-1) ?? ""] = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const [json, attachments] = decodeCbor(encoded) as [string, Uint8Array[]];
+  const buffers = attachments.map((bytes) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+  const root = JSON.parse(json) as { value?: unknown; steps: Step[] };
+  const parents: unknown[] = [root];
+  for (const [depth, key, index] of root.steps) {
+    const parent = parents[depth] as Record<Key, unknown>;
+    if (index === undefined) parents[depth + 1] = parent[key];
+    else parent[key] = buffers[index];
   }
   return root.value;
 }
@@ -42,21 +57,24 @@ function hasBytes(value: unknown): boolean {
 /**
  * Returns a copy of `value` with each binary value replaced by null. Adds the binary values to `attachments`.
  */
-function detach(value: unknown, path: (string | number)[], attachments: Attachment[]): unknown {
+function detach(value: unknown, depth: number, key: Key, attachments: Attachments): unknown {
   const plain = plainOf(value);
   if (typeof plain !== "object" || plain === null) return plain;
+  const { indexes, steps } = attachments;
   if (isBytes(plain)) {
-    attachments.push([JSON.stringify(path), bytesOf(plain)]);
+    const index = indexes.get(plain) ?? indexes.size;
+    indexes.set(plain, index);
+    steps.push([depth, key, index]);
     return null;
   }
-  const detachAt = (key: string | number, each: unknown): unknown => {
-    path.push(key);
-    const detached = detach(each, path, attachments);
-    path.pop();
-    return detached;
-  };
-  if (Array.isArray(plain)) return plain.map((each, index) => detachAt(index, each));
-  return Object.fromEntries(Object.entries(plain).map(([key, each]) => [key, detachAt(key, each)]));
+  const stepCount = steps.push([depth, key]);
+  const detachAt = (inner: Key, each: unknown): unknown => detach(each, depth + 1, inner, attachments);
+  const copy = Array.isArray(plain)
+    ? plain.map((each, index) => detachAt(index, each))
+    : Object.fromEntries(Object.entries(plain).map(([inner, each]) => [inner, detachAt(inner, each)]));
+  // The walk skips objects that contain no binary value.
+  if (steps.length === stepCount) steps.pop();
+  return copy;
 }
 
 /** Calls `toJSON()` if the value has this method, as `JSON.stringify()` does. Buffers are left unchanged. */
@@ -65,11 +83,11 @@ function plainOf(value: unknown): unknown {
   return "toJSON" in value && typeof value.toJSON === "function" ? value.toJSON() : value;
 }
 
-function isBytes(value: object): value is ArrayBuffer | ArrayBufferView {
+function isBytes(value: object): value is Binary {
   return value instanceof ArrayBuffer || ArrayBuffer.isView(value);
 }
 
-function bytesOf(value: ArrayBuffer | ArrayBufferView): Uint8Array {
+function bytesOf(value: Binary): Uint8Array {
   return value instanceof ArrayBuffer
     ? new Uint8Array(value)
     : new Uint8Array(value.buffer, value.byteOffset, value.byteLength);

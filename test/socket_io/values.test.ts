@@ -54,6 +54,16 @@ describe("values that Socket.IO servers send each other", () => {
     expect(Object.getPrototypeOf(arrived)).toBe(Object.prototype);
   });
 
+  // In a packet of Socket.IO, any number of placeholders can refer to the same attachment.
+  test.each<[string, string, number]>([
+    ["a long attachment", "key", 10_000],
+    ["an attachment under a long key", "k".repeat(10_000), 1],
+  ])("a client cannot inflate a value by referring many times to %s", (_, key, bytes) => {
+    const value = { [key]: new Array(100).fill(Buffer.alloc(bytes, 7)) };
+    expect(encodeValue(value).byteLength).toBeLessThan(30_000);
+    expect(copyOf(value)).toEqual(value);
+  });
+
   test("a key with a lone surrogate or a byte order mark cannot be used to pollute Object.prototype", () => {
     const long = "x".repeat(100);
     for (const [key, lookalike] of [[`\ud800${long}`, `\ufffd${long}`], [`\ufeff${long}`, long]] as const) {
