@@ -88,6 +88,15 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
+  test("a synchronous handler may reuse one array for all its replies", async () => {
+    const { sim, a, b } = await three();
+    const reused = new Uint8Array(1);
+    b.cluster.onNodeRequest("byte", (data) => reused.fill(Number(data)));
+    const replies = ["1", "2", "3"].map((number) => a.cluster.requestNode("b", "byte", number));
+    expect((await sim.settle(Promise.all(replies))).map((reply) => reply[0])).toEqual([1, 2, 3]);
+    await sim.stop();
+  });
+
   test("after a node has answered `unsupported`, it gets no more requests for that topic until it adds a handler", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b]) cluster.onNodeRequest("load", () => "1");
