@@ -46,8 +46,8 @@ export type Message =
   /** The receiver answers with `true`. */
   | { readonly type: "count" };
 
-/** A server's acknowledgement of an event. `value` comes from that server's listener. */
-type ServerAnswer = { readonly isMissing: true } | { readonly isMissing: false; readonly value?: unknown };
+/** A server's acknowledgement of an event. `value` is the listener's value after `encodeValue()`. */
+type ServerAnswer = { readonly isMissing: true } | { readonly isMissing: false; readonly value: Bytes };
 
 /** The application's view of a socket on another server. */
 interface RemoteSocket {
@@ -129,12 +129,13 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     countClients: (clients: number) => void,
     acknowledge: (value: unknown) => void,
   ): void {
-    if (options.flags?.local === true) this.#reached = Promise.resolve(1);
-    else this.#reached = this.#broadcastWithAck(packet, options, countClients, acknowledge);
+    const reached = options.flags?.local === true
+      ? Promise.resolve(1)
+      : this.#broadcastWithAck(packet, options, countClients, acknowledge);
+    super.broadcastWithAck(packet, options, countClients, acknowledge);
     // Socket.IO calls `serverCount()` right after this method, and waits for that many calls of
     // `countClients`. So `serverCount()` must return the number of servers that were really asked.
-    queueMicrotask(() => this.#reached = undefined);
-    super.broadcastWithAck(packet, options, countClients, acknowledge);
+    this.#reached = reached;
   }
 
   /** Resolves with the number of servers that got the packet, including this one. */
@@ -150,7 +151,10 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     const stop = this.#cluster.onNodeRequest(acks, (values) => {
       for (const value of decodeCbor(values as Bytes) as Bytes[]) acknowledge(decodeValue(value));
     });
-    this.#wait(timeoutMs, stop);
+    // The main namespace waits, because it closes only with the server. Socket.IO may close a dynamic
+    // namespace as soon as its last local socket has left.
+    const main: unknown = this.nsp.server.sockets.adapter;
+    (main instanceof ClusterAdapter ? main : this).#wait(timeoutMs, stop);
     const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
     return this.#ask<number>(message, timeoutMs).then((answers) => {
       for (const clients of answers.answers) countClients(clients);
@@ -159,7 +163,9 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
   }
 
   override serverCount(): Promise<number> {
-    return this.#reached ?? this.#ask({ type: "count" }).then(serversIn);
+    const reached = this.#reached;
+    this.#reached = undefined;
+    return reached ?? this.#ask({ type: "count" }).then(serversIn);
   }
 
   /** Resolves with the sockets of all servers, without those of servers that do not answer in time. */
@@ -180,7 +186,7 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
     const acknowledge = last as (error: Error | null, values: unknown[]) => void;
     const message = { type: "emitWithAck", args: packet.slice(0, -1) } as const;
     void this.#ask<ServerAnswer>(message, ANSWER_MS + ARRIVAL_MS).then(({ answers, silent }) => {
-      const values = answers.flatMap((answer) => answer.isMissing ? [] : [answer.value]);
+      const values = answers.flatMap((answer) => answer.isMissing ? [] : [decodeValue(answer.value)]);
       const missing = answers.length - values.length + silent;
       const error = new FlotillaError("timeout", `timeout reached: missing ${missing} responses`);
       acknowledge(missing === 0 ? null : error, values);
@@ -279,10 +285,10 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
 
   /**
    * Calls the listeners for an event from another server, and resolves when a listener acknowledges the
-   * event. Resolves with undefined if this server closes first.
+   * event. Resolves with undefined if this server closes first. Rejects if the value cannot be encoded.
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       const answer = (given?: ServerAnswer): void => {
         timer.cancel();
         this.#waits.delete(answer);
@@ -290,7 +296,16 @@ export class ClusterAdapter extends Adapter implements Member<Message> {
       };
       const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
       this.#waits.add(answer);
-      this.#events._onServerSideEmit([...args, (value: unknown) => answer({ isMissing: false, value })]);
+      const acknowledge = (value: unknown): void => {
+        try {
+          // Encodes at once, because the listener may change the value after this call.
+          answer({ isMissing: false, value: encodeValue(value) });
+        } catch (thrown) {
+          reject(thrown);
+          answer(); // only cancels the timer
+        }
+      };
+      this.#events._onServerSideEmit([...args, acknowledge]);
     });
   }
 }

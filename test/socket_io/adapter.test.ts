@@ -148,6 +148,29 @@ describe("acknowledgements of clients", () => {
     await until("no socket waits", () => servers.all.every(({ socket }) => socket["acks"].size === 0));
   });
 
+  test("serverCount() counts all servers right after a local event with acknowledgements", async () => {
+    await using servers = await three();
+    const { io } = servers.all[0];
+    const local = io.local.timeout(5_000).emitWithAck("settled");
+    expect(await Promise.all([local, io.sockets.adapter.serverCount()])).toEqual([[null], 3]);
+  });
+
+  test("acknowledgements still arrive after the emitting server has removed its empty dynamic namespace", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const emitter = await startServer(a.cluster, { cleanupEmptyChildNamespaces: true });
+    servers.all.push(emitter);
+    for (const { io } of [emitter, b]) io.of(/^\/room-\d+$/);
+    const leaving = emitter.client.io.socket("/room-7");
+    const staying = b.client.io.socket("/room-7");
+    staying.on("who", (callback: (value: string) => void) => callback("b"));
+    await until("both are connected", () => leaving.connected && staying.connected);
+    const room = emitter.io.of("/room-7");
+    const answers = room.except(`${leaving.id}`).timeout(5_000).emitWithAck("who");
+    room.local.disconnectSockets();
+    expect(await answers).toEqual(["b"]);
+  });
+
   test("a call with a timeout of 0 still reaches the other servers", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -242,6 +265,28 @@ describe("events for other servers", () => {
     a.io.serverSideEmit("told", 1, Buffer.from([2]));
     expect((await a.io.serverSideEmitWithAck("asked")).sort()).toEqual(["b", "c"]);
     expect(heard.sort()).toEqual([["b", 1, Buffer.from([2])], ["c", 1, Buffer.from([2])]]);
+  });
+
+  test("a server may change a value right after it has acknowledged an event with that value", async () => {
+    await using servers = await three();
+    const [a, b, c] = servers.all;
+    for (const { io } of [b, c]) {
+      const counters = { visits: 7 };
+      io.on("collect", (callback: (value: unknown) => void) => {
+        callback(counters);
+        counters.visits = 0;
+      });
+    }
+    expect(await a.io.serverSideEmitWithAck("collect")).toEqual([{ visits: 7 }, { visits: 7 }]);
+  });
+
+  test("an answer that cannot be encoded counts as missing, and its callback does not throw", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, b, c] = servers.all;
+    b.io.on("asked", (callback: () => void) => callback());
+    c.io.on("asked", (callback: (value: unknown) => void) => queueMicrotask(() => callback(1n)));
+    const failed = await a.io.serverSideEmitWithAck("asked").catch((error: unknown) => error);
+    expect((failed as { responses: unknown }).responses).toEqual([undefined]);
   });
 
   test("if a server does not answer in time, the error contains the other servers' answers", async () => {
