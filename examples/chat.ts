@@ -59,7 +59,8 @@ const urls = [...new Set([port, ...PORTS])].map((each) => `ws://127.0.0.1:${each
 
 const server = createServer(async ({ method, url, headers }, response) => {
   const [, name] = /^POST \/sign-in\/(\w{1,20})$/.exec(`${method} ${url}`) ?? [];
-  if (name !== undefined) {
+  if (!cluster.running) response.writeHead(503).end(); // the server is about to exit
+  else if (name !== undefined) {
     // A real application would check a password. This one only refuses a name that somebody in the chat is
     // using.
     const isTaken = (await cluster.user(name).connections()).length > 0;

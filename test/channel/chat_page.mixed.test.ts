@@ -128,4 +128,18 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     },
     PATIENCE_MS,
   );
+
+  test("a server does not crash if somebody signs in while it shuts down", async () => {
+    const server = servers[2] as Child;
+    const isAnswered = (): Promise<boolean> =>
+      fetch(`${urls[2]}/sign-in/dora`, { method: "POST" }).then(() => true, () => false);
+    const signingIn = Array.from({ length: 4 }, async () => {
+      while (await isAnswered()) continue;
+    });
+    server.signal("SIGTERM");
+    await Promise.all(signingIn);
+    const { code, output } = await server.ended();
+    expect(output).not.toContain("not-running");
+    expect(code).toBe(0);
+  }, PATIENCE_MS);
 });
