@@ -329,7 +329,8 @@ export interface Cluster {
   ): Promise<string | Bytes>;
   /**
    * Sends a request to this node and all connected peers. Resolves with the reply or the error of each node,
-   * by nodeId. Rejects with `invalid-option` or `not-running`.
+   * by nodeId. Rejects with `invalid-option` or `not-running`. Each node gets these requests in the order of the
+   * calls, but a later `requestNode()` may overtake them.
    *
    * A node that has just started first waits until it has discovered its peers (see `ready`). If `timeoutMs`
    * or `signal` ends this wait, the call sends nothing, and rejects with `timeout` or `aborted`. Without

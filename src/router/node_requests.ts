@@ -152,7 +152,7 @@ export class NodeRequests implements LinkService {
 
   /**
    * Makes the same request to the nodes that `nodeIds` returns. Resolves with the reply or the error of
-   * each, by nodeId.
+   * each, by nodeId. Calls of this method keep their order, but a later `request()` may overtake them.
    */
   async requestAll(
     nodeIds: () => Iterable<string>,
