@@ -308,13 +308,16 @@ export function withoutData(reply: Bytes): Bytes {
 export async function replyOf(
   handler: (() => unknown) | undefined,
   failed: (thrown: unknown) => void,
-): Promise<string | Uint8Array | FlotillaError> {
+): Promise<string | Bytes | FlotillaError> {
   if (handler === undefined) {
     return new FlotillaError("unsupported", "cannot get a reply: the other side does not answer requests");
   }
   try {
-    const reply = await handler() ?? "";
-    if (typeof reply === "string" || reply instanceof Uint8Array) return reply;
+    const returned = handler();
+    // Bytes are copied without an `await`, because the handler may reuse its array for the next request.
+    const reply = returned instanceof Uint8Array ? returned : await returned ?? "";
+    if (reply instanceof Uint8Array) return new Uint8Array(reply);
+    if (typeof reply === "string") return reply;
     const rule = "its handler must return text or a Uint8Array";
     throw new FlotillaError("invalid-option", `cannot answer a request: ${rule}, not ${shown(reply)}`);
   } catch (thrown) {

@@ -286,19 +286,16 @@ export class NodeRequests implements LinkService {
   }
 
   /** Calls the handler of `topic`. Never rejects. */
-  async #answer(
+  #answer(
     topic: string,
     data: string | Bytes,
     nodeId: string,
   ): Promise<string | Bytes | FlotillaError> {
     const handler = this.#handlers.get(topic);
-    // Copies returned bytes at once, because the handler may reuse its array for the next request of this turn.
-    const reply = await replyOf(handler && (() => copyOf(handler(data, { nodeId }))), (thrown) => {
+    return replyOf(handler && (() => handler(data, { nodeId })), (thrown) => {
       const fields = { topic, from: nodeId, ...describeThrown(thrown) };
       this.#context.logger.error("a node request handler failed", fields);
     });
-    // The bytes of an async handler have not been copied yet.
-    return reply instanceof Uint8Array ? new Uint8Array(reply) : reply;
   }
 
   #reply(session: Session, number: number, reply: string | Bytes | FlotillaError): void {
@@ -340,10 +337,6 @@ export class NodeRequests implements LinkService {
     if (topic !== undefined) this.#writer.text(topic);
     return { head: this.#writer.take(), payload: typeof data === "string" ? utf8(data) : data };
   }
-}
-
-function copyOf(reply: unknown): unknown {
-  return reply instanceof Uint8Array ? new Uint8Array(reply) : reply;
 }
 
 /** Queues a request or a reply for sending. On failure, returns the error to report to the requester. */

@@ -4,7 +4,7 @@ import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
 import { Acknowledgements } from "./acknowledgements.ts";
-import type { AdapterCluster, Answers, LocalServers, Member } from "./local_servers.ts";
+import type { AdapterCluster, Answers, LocalNamespace, LocalServers } from "./local_servers.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
@@ -61,7 +61,7 @@ interface RemoteSocket {
  * The adapter for one namespace of a Socket.IO server. The base class handles local sockets, and this class
  * extends its operations to the other servers.
  */
-export class ClusterAdapter extends Adapter implements Member<Message> {
+export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   readonly namespace: string;
   readonly #cluster: AdapterCluster;
   readonly #servers: LocalServers<Message>;

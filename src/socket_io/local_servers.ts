@@ -38,7 +38,7 @@ export interface AdapterCluster
 }
 
 /** One namespace of a Socket.IO server in this process. */
-export interface Member<Message> {
+export interface LocalNamespace<Message> {
   /** The name of the namespace. */
   readonly namespace: string;
   /**
@@ -67,7 +67,7 @@ type Envelope = readonly [sender: string, namespace: string, message: Uint8Array
  */
 export class LocalServers<Message> {
   readonly #cluster: AdapterCluster;
-  readonly #members = new Map<string, Map<string, Member<Message>>>();
+  readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
@@ -79,16 +79,16 @@ export class LocalServers<Message> {
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
-  join(member: Member<Message>): string {
+  join(local: LocalNamespace<Message>): string {
     const id = hex(this.#cluster.serving.random.bytes(8));
-    const { namespace } = member;
+    const { namespace } = local;
     this.#stopListening ??= this.#cluster.onNodeRequest(
       REQUEST,
       (data, { nodeId }) => this.#receive(data, nodeId),
     );
-    const members = this.#members.get(namespace);
-    if (members === undefined) this.#members.set(namespace, new Map([[id, member]]));
-    else members.set(id, member);
+    const locals = this.#byName.get(namespace);
+    if (locals === undefined) this.#byName.set(namespace, new Map([[id, local]]));
+    else locals.set(id, local);
     return id;
   }
 
@@ -96,10 +96,10 @@ export class LocalServers<Message> {
   leave(id: string, namespace: string): void {
     // Sends the pending batch now, because the node may shut down before the scheduled flush.
     this.#flush();
-    const members = this.#members.get(namespace);
-    members?.delete(id);
-    if (members?.size === 0) this.#members.delete(namespace);
-    if (this.#members.size > 0) return;
+    const locals = this.#byName.get(namespace);
+    locals?.delete(id);
+    if (locals?.size === 0) this.#byName.delete(namespace);
+    if (this.#byName.size > 0) return;
     this.#stopListening?.();
     this.#stopListening = undefined;
   }
@@ -182,10 +182,10 @@ export class LocalServers<Message> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
     for (const [sender, namespace, message] of decodeCbor(data) as Envelope[]) {
-      for (const [id, member] of this.#members.get(namespace) ?? []) {
+      for (const [id, local] of this.#byName.get(namespace) ?? []) {
         if (id === sender) continue;
         try {
-          answers.push(member.receive(decodeValue(message) as Message, nodeId));
+          answers.push(local.receive(decodeValue(message) as Message, nodeId));
         } catch (thrown) {
           // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);
