@@ -70,6 +70,7 @@ export class Channel implements ClientChannel {
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
   #wantsPresence = false;
+  #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
   #inFlight = 0;
   /** The sequence number of the latest subscribe request. */
@@ -198,6 +199,7 @@ export class Channel implements ClientChannel {
 
   /** Must be called when the client has ended. */
   ended(): void {
+    this.#hasClientEnded = true;
     this.#end(new FlotillaError("node-lost", "cannot subscribe: the client has ended"));
   }
 
@@ -215,7 +217,8 @@ export class Channel implements ClientChannel {
 
   #removed(error: FlotillaError): void {
     this.#end(error);
-    this.#events.emit("removed", error);
+    // An ended client refuses subscriptions at once, so a listener that subscribes again would loop for ever.
+    if (!this.#hasClientEnded) this.#events.emit("removed", error);
   }
 
   #end(error: FlotillaError): void {

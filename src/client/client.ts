@@ -140,6 +140,7 @@ export class Client implements FlotillaClient {
     if (channel === undefined) {
       channel = new Channel(name, (...request) => this.#askAbout(...request), this.#settings);
       this.#channels.set(name, channel);
+      if (this.#ended) channel.ended();
     }
     return channel;
   }
@@ -153,8 +154,8 @@ export class Client implements FlotillaClient {
 
   close(code: number = CLOSE.normal, reason = ""): void {
     if (this.#ended) return;
-    // If there is a connection, the client ends later, when that connection has closed.
-    if (this.#connection === undefined) this.#end({ code, reason });
+    // The `close` event always comes later, so that it is the last event even if a listener calls `close()`.
+    if (this.#connection === undefined) queueMicrotask(() => this.#end({ code, reason }));
     else this.#connection.close(code, reason);
     this.#stop();
   }
@@ -309,8 +310,8 @@ export class Client implements FlotillaClient {
       this.#attempts = 0;
       this.#dialler.stable();
     }
-    this.#events.emit("disconnect", close);
     const isRedirected = next.kind === "redirect" && this.#dialler.redirect(next.url);
+    this.#events.emit("disconnect", close);
     this.#tryLater(isRedirected || isReplacing ? 0 : this.#delayMs(), close.reason);
   }
 
@@ -325,11 +326,12 @@ export class Client implements FlotillaClient {
 
   /** Schedules a reconnect attempt. `reason` says why the client is disconnected. */
   #tryLater(delayMs: number, reason: string): void {
-    if (this.#ended) return;
+    // A listener of `disconnect` or `reconnecting` may call `close()` or `reconnect()`.
+    const isObsolete = (): boolean => this.#ended || this.#attempt !== undefined;
+    if (isObsolete()) return;
     const attempt = ++this.#attempts;
     this.#events.emit("reconnecting", { attempt, delayMs, reason });
-    // A listener may have closed the client.
-    if (this.#ended) return;
+    if (isObsolete()) return;
     this.#pause = this.#settings.clock.timer(Math.ceil(delayMs), () => {
       this.#pause = undefined;
       if (this.#dialler.isAnyHomeReachable) void this.#try();

@@ -1,0 +1,52 @@
+/** Tests listeners that call the client while it emits an event. Uses in-memory sockets and virtual time. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import type { FlotillaClient } from "../../src/client/contract.ts";
+import { SimClock } from "../support/sim_clock.ts";
+import { FakeNode } from "./fake_node.ts";
+
+let clock: SimClock;
+let node: FakeNode;
+let client: FlotillaClient;
+beforeEach(async () => {
+  clock = new SimClock();
+  node = new FakeNode();
+  client = await node.connect({ reconnect: true, reconnectDelayMs: 100, clock });
+  await clock.advance(1);
+});
+afterEach(() => client.close());
+
+for (const event of ["disconnect", "reconnecting"] as const) {
+  test(`reconnect() in a \`${event}\` listener opens only one connection, and follows the redirect`, async () => {
+    client.on(event, () => client.reconnect());
+    node.sockets[0]?.lose(1006);
+    await clock.advance(1_000);
+    expect(node.sockets.length).toBe(2);
+    node.sockets[1]?.lose(1001, '{"redirect":"ws://other.test/ws"}');
+    await clock.advance(1_000);
+    expect(node.sockets.slice(2).map(({ url }) => new URL(url).host)).toEqual(["other.test"]);
+  });
+
+  test(`\`close\` is the last event, even if a \`${event}\` listener calls close()`, async () => {
+    const events: string[] = [];
+    client.on(event, () => client.close());
+    for (const name of [event, "close"] as const) client.on(name, () => void events.push(name));
+    node.sockets[0]?.lose(1006);
+    await clock.advance(1_000);
+    expect([events, node.sockets.length, clock.timers]).toEqual([[event, "close"], 1, 0]);
+  });
+}
+
+test("a `removed` listener that subscribes again does not loop after the client has closed", async () => {
+  client.channel("old");
+  client.close();
+  await client.closed;
+  let removals = 0;
+  for (const room of [client.channel("old"), client.channel("new")]) {
+    room.on("removed", () => {
+      if (++removals < 100) void room.subscribe();
+    });
+    void room.subscribe();
+  }
+  await clock.advance(1);
+  expect(removals).toBe(0);
+});
