@@ -336,6 +336,8 @@ if (!("Bun" in globalThis)) {
     client.sendRaw(beginning(20_000));
     await until("it is closed", () => served.closes.length > 0 && client.ended);
     expect(client.closeFrame()?.code).toBe(1008);
+    // The statistics use this code to tell an evicted client from one that has vanished.
+    expect(served.closes).toMatchObject([{ code: 1008 }]);
   });
 
   test("a client stays connected while a long message arrives slowly", async () => {

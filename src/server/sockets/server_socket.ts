@@ -186,6 +186,8 @@ export class ServerSocket implements Socket {
    */
   expel(code: number, reason: string): void {
     this.close(code, reason);
+    // Reports `code` to the close handler before `terminate()` can report 1006.
+    this.ended(code, reason);
     this.terminate();
   }
 
