@@ -6,7 +6,7 @@ import { isLoopback } from "../lib/loopback.ts";
 import { checkOptions, having } from "../lib/option_rules.ts";
 import type { ExchangeSettings, ServerBindings } from "./contract.ts";
 import { thrownResponse } from "./errors.ts";
-import { setAttached } from "./hosting.ts";
+import { countAttachment } from "./hosting.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { clientSettings } from "./listen.ts";
 import {
@@ -139,11 +139,11 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
       return true;
     },
   });
-  setAttached(cluster, true);
+  countAttachment(cluster, 1);
   return {
     async close() {
+      if (!isClosed) countAttachment(cluster, -1);
       isClosed = true;
-      setAttached(cluster, false);
       await (await opening).closeSockets();
     },
   };

@@ -43,13 +43,12 @@ interface Host {
   upgrade(wanted: WantedUpgrade, sockets: OpenSockets, settings: ClientSettings): Response | undefined;
 }
 
-/** The clusters that accept clients through `attach()`. */
-const attached = new WeakSet<ServedCluster>();
+/** The number of open attachments of each cluster. See `attach()`. */
+const attachments = new WeakMap<ServedCluster, number>();
 
-/** Records whether a cluster accepts clients through `attach()`. */
-export function setAttached(cluster: ServedCluster, isAttached: boolean): void {
-  if (isAttached) attached.add(cluster);
-  else attached.delete(cluster);
+/** Records that an attachment of `cluster` was opened (1) or closed (-1). */
+export function countAttachment(cluster: ServedCluster, change: 1 | -1): void {
+  attachments.set(cluster, (attachments.get(cluster) ?? 0) + change);
 }
 
 /**
@@ -120,7 +119,7 @@ export function hostingProblem(c: HttpContext, cluster: ServedCluster): string |
       return "set websocket: bunSockets() in the options of Bun.serve";
     }
   }
-  if (requestContext(c) !== undefined || attached.has(cluster)) return undefined;
+  if (requestContext(c) !== undefined || (attachments.get(cluster) ?? 0) > 0) return undefined;
   return "call attach(cluster, server) with the node:http server of this app, or serve the app with listen()";
 }
 

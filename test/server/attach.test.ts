@@ -147,6 +147,16 @@ test("/readyz answers 503 and suggests attach() if the app's server does not han
   expect(reasons).toEqual([expect.stringContaining("call attach(cluster, server)")]);
 });
 
+test("/readyz answers 200 until the last attachment is closed", async () => {
+  const [first, second] = [attach(cluster, createServer()), attach(cluster, createServer())];
+  const statuses: number[] = [];
+  for (const attachment of [first, first, second]) {
+    await attachment.close();
+    statuses.push((await flotillaRoutes(cluster).request("/readyz")).status);
+  }
+  expect(statuses).toEqual([200, 200, 503]);
+});
+
 test("the cluster takes over sockets that the application has upgraded itself", async () => {
   const server = await serveSockets(cluster, { acceptor, bunSockets });
   ends.push(() => server.close());
