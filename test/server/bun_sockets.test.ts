@@ -1,13 +1,9 @@
 /** Tests sending and batching on Bun's sockets. The sockets are fakes, so these tests run on all runtimes. */
 import { beforeEach, describe, expect, test } from "bun:test";
-import { silentLogger } from "../../src/lib/logger.ts";
 import type { Socket } from "../../src/lib/socket.ts";
-import { resolveLimits } from "../../src/server/limits.ts";
 import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/server/sockets/bun_sockets.ts";
-import { Proxies } from "../../src/server/client_address.ts";
-import { ConnectionLimiter } from "../../src/server/sockets/connection_limiter.ts";
-import { OpenSockets } from "../../src/server/sockets/open_sockets.ts";
 import { SimClock } from "../support/sim_clock.ts";
+import { simulatedSockets } from "./simulated_sockets.ts";
 
 /** Records each simulated system call in `writes`, as the list of messages sent by that call. */
 class FakeWebSocket implements BunWebSocket {
@@ -58,15 +54,7 @@ let socket: Socket;
 let drains: number;
 
 beforeEach(() => {
-  const settings = {
-    clock: new SimClock(),
-    logger: silentLogger,
-    limits: resolveLimits({}),
-    heartbeatTimeoutMs: 25_000,
-    proxies: new Proxies([]),
-    messageBytesMax: 1_000,
-  };
-  const sockets = new OpenSockets(settings, new ConnectionLimiter(settings, Infinity));
+  const { sockets } = simulatedSockets(new SimClock());
   drains = 0;
   const upgrader = {
     requestIP: () => null,

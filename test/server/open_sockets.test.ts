@@ -1,25 +1,13 @@
 /** The heartbeat of sockets that the application has upgraded, in virtual time. */
 import { expect, test } from "bun:test";
-import { silentLogger } from "../../src/lib/logger.ts";
-import { Proxies } from "../../src/server/client_address.ts";
-import { resolveLimits } from "../../src/server/limits.ts";
-import { ConnectionLimiter } from "../../src/server/sockets/connection_limiter.ts";
-import { OpenSockets } from "../../src/server/sockets/open_sockets.ts";
 import { openStandard } from "../../src/server/sockets/standard_sockets.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
+import { simulatedSockets } from "./simulated_sockets.ts";
 
 test("a listener closes every silent socket after heartbeatTimeoutMs, except those that it cannot ping", async () => {
   const clock = new SimClock();
-  const settings = {
-    clock,
-    logger: silentLogger,
-    limits: resolveLimits({}),
-    heartbeatTimeoutMs: 1_000,
-    proxies: new Proxies([]),
-    messageBytesMax: 1_000,
-  };
-  const sockets = new OpenSockets(settings, new ConnectionLimiter(settings, Infinity));
+  const { sockets, settings } = simulatedSockets(clock, 1_000);
   const wanted = {
     open: () => ({ message() {}, close() {}, drain() {} }),
     messageBytesMax: 1_000,
