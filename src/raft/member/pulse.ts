@@ -48,14 +48,16 @@ export class Pulse {
   }
 
   #arm(): void {
-    this.#timer = this.#host.clock.timer(this.#host.tickMs, () => this.#fire());
+    const { clock, tickMs } = this.#host;
+    const dueAt = clock.now() + tickMs;
+    this.#timer = clock.timer(tickMs, () => this.#fire(dueAt));
   }
 
-  #fire(): void {
+  #fire(dueAt: number): void {
     const { clock, tickMs, ticksMax } = this.#host;
     const now = clock.now();
     const passed = now - this.#tickedAt;
-    this.#latenessMs += (Math.max(0, passed - tickMs) - this.#latenessMs) * LATENESS_WEIGHT;
+    this.#latenessMs += (Math.max(0, now - dueAt) - this.#latenessMs) * LATENESS_WEIGHT;
     const ticks = Math.max(1, Math.floor(passed / tickMs));
     // Carries the leftover fraction of a tick over to the next call, unless the process was suspended.
     this.#tickedAt = ticks > ticksMax ? now : Math.min(now, this.#tickedAt + ticks * tickMs);
