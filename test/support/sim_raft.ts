@@ -82,6 +82,8 @@ export class SimRaftNode {
   readonly keeper: SimKeeper = new SimKeeper();
   /** The warnings and errors that the node has logged in all its runs. */
   readonly complaints: string[] = [];
+  /** The messages that the node has logged at the level `info` in all its runs. */
+  readonly notices: string[] = [];
 
   constructor(sim: SimRaft, nodeId: string, options: SimRaftOptions) {
     this.#sim = sim;
@@ -231,7 +233,12 @@ export class SimRaftNode {
   #logger(): Logger {
     const complain: Logger["warn"] = (message, fields) =>
       void this.complaints.push(`${message} ${JSON.stringify(fields ?? {})}`);
-    return { debug() {}, info() {}, warn: complain, error: complain };
+    return {
+      debug() {},
+      info: (message) => void this.notices.push(message),
+      warn: complain,
+      error: complain,
+    };
   }
 }
 

@@ -290,6 +290,7 @@ export class Membership implements MemberHolder {
       if (!frame.lineage.includes(storage.clusterId) || compareEnds(ours, theirs) > 0) return;
     }
     this.#begin(frame.clusterId, snapshot);
+    if (this.#suspended !== undefined) return;
     this.#context.logger.info("joined a cluster", { cluster: frame.clusterId, by: nodeId });
   }
 

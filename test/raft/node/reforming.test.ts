@@ -217,6 +217,19 @@ describe("nodes with a disk", () => {
     await sim.stop();
   });
 
+  test("a node whose disk fails while it joins does not log that it has joined", async () => {
+    const sim = new SimRaft(20);
+    await sim.listed(["a", "b", "c"]);
+    await sim.led();
+    const late = await sim.node("d", { nodes: ["a", "b", "c"], disk: true });
+    late.keeper.broken = true;
+    await sim.clock.runUntil(() => late.complaints.join().includes("the disk is broken"), 10_000);
+    expect(late.notices).not.toContain("joined a cluster");
+    late.keeper.broken = false;
+    await sim.clock.runUntil(() => late.notices.includes("joined a cluster"), 30_000);
+    await sim.stop();
+  });
+
   test("a node stays a member if it stops while its disk is full", async () => {
     const sim = new SimRaft(20);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true });
