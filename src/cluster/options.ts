@@ -210,7 +210,8 @@ export interface ClusterOptions {
   readonly bootstrapExpect?: number | undefined;
   /**
    * Without a leader, a node waits for a random time before it starts an election. This option is the
-   * shortest possible wait, in milliseconds; the longest is twice as long. Default 500.
+   * shortest possible wait, in milliseconds. The longest is twice as long, or three times if exactly two
+   * nodes can lead. Default 500.
    */
   readonly electionTimeoutMs?: number | undefined;
   /**

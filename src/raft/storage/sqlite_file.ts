@@ -88,7 +88,7 @@ export function demandNoOrphan(path: string): void {
     "malformed",
     `cannot open Raft's storage ${JSON.stringify(path)}: it is empty or missing, but ${
       JSON.stringify(log)
-    } exists: restore the database, or move its files away`,
+    } exists: move its files away to begin with an empty storage; never restore a backup`,
   );
 }
 
