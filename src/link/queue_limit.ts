@@ -25,8 +25,9 @@ export class QueueLimit {
   sample(inFlightBytes: number, rttMs: number): void {
     this.#shortestRttMs = Math.min(this.#shortestRttMs, rttMs);
     const rttMsMax = this.#shortestRttMs + WAIT_MS_MAX;
-    // How many bytes the path can deliver within `rttMsMax` at the measured throughput.
-    const bytes = inFlightBytes * rttMsMax / rttMs;
+    // How many bytes the path can deliver within `rttMsMax` at the measured throughput. A coarse clock can
+    // measure a round trip of 0 ms, which counts as 1 ms.
+    const bytes = inFlightBytes * rttMsMax / (rttMs || 1);
     // Lowers the limit only if the round trip exceeded `rttMsMax`. With a shorter round trip, low throughput
     // may just mean that there was little to send.
     this.#bytes = Math.max(rttMs > rttMsMax ? BYTES_MIN : this.#bytes, bytes);

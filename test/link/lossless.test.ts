@@ -2,7 +2,15 @@ import { describe, expect, test } from "bun:test";
 import { getUint48 } from "../../src/lib/bytes.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
 import { PACKET } from "../../src/link/packet.ts";
+import { QueueLimit } from "../../src/link/queue_limit.ts";
 import { numbered, numberOf, SimLinks, TEST_PORT } from "../support/sim_links.ts";
+
+test("a small packet with a round trip of 0 ms does not lift the limit on bytes in flight", () => {
+  const limit = new QueueLimit();
+  const { bytes } = limit;
+  limit.sample(100, 0);
+  expect(limit.bytes).toBe(bytes);
+});
 
 describe("a path that claims to be lossless but loses a packet", () => {
   test.each([0, 1, 5])(
