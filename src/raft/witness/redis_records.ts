@@ -15,6 +15,8 @@ import type { Records } from "./records.ts";
 const COMMAND_MS_MAX = 2_000;
 const RECONNECT_MS_MIN = 50;
 const RECONNECT_MS_MAX = 2_000;
+/** After a failure was logged, further failures are not logged for this many ms, or until a reconnect. */
+const QUIET_MS = 60_000;
 const NAME_BYTES = 16;
 
 /**
@@ -51,8 +53,8 @@ export class RedisRecords implements Records {
   readonly #nameKey: Promise<CryptoKey>;
   #client: Client | undefined;
   #opening: Promise<void> | undefined;
-  /** Whether a failure was logged since the client last connected. If so, further failures are not logged. */
-  #hasComplained = false;
+  /** Failures before this time are not logged. */
+  #quietUntil = -Infinity;
   #closed = false;
 
   /** Connects at once, and again whenever the connection is lost. */
@@ -145,7 +147,7 @@ export class RedisRecords implements Records {
     }) as Client;
     client.on("error", (error: unknown) => this.#complain(error));
     client.on("ready", () => {
-      this.#hasComplained = false;
+      this.#quietUntil = -Infinity;
       this.#options.logger.info("the witness's Redis is connected", {});
     });
     this.#client = client;
@@ -164,8 +166,9 @@ export class RedisRecords implements Records {
 
   #complain(thrown: unknown): void {
     const reason = reasonOf(thrown);
-    if (this.#closed || this.#hasComplained) return;
-    this.#hasComplained = true;
+    const now = this.#options.clock.now();
+    if (this.#closed || now < this.#quietUntil) return;
+    this.#quietUntil = now + QUIET_MS;
     this.#options.logger.warn("the witness's Redis does not answer", { reason });
   }
 

@@ -1,18 +1,24 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { loadRedis } from "../../../src/lib/redis.ts";
-import { systemClock } from "../../../src/lib/clock.ts";
+import { type Clock, systemClock } from "../../../src/lib/clock.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { RedisRecords } from "../../../src/raft/witness/redis_records.ts";
 import { type Redis, startRedis, withoutBrokers } from "../../support/redis.ts";
+import { SimClock } from "../../support/sim_clock.ts";
 import { until } from "../../support/until.ts";
 
 const CLUSTER = "00000000000000aa";
 const START_MS = 60_000;
 
 /** Opens the witness records in the Redis at `url`. `warnings` collects the logged warnings. */
-function recordsAt(url: string, name = "test", warnings: string[] = []): RedisRecords {
+function recordsAt(
+  url: string,
+  name = "test",
+  warnings: string[] = [],
+  clock: Clock = systemClock,
+): RedisRecords {
   const logger = { ...silentLogger, warn: (message: string) => void warnings.push(message) };
-  return new RedisRecords({ url, clusterName: name, clock: systemClock, logger });
+  return new RedisRecords({ url, clusterName: name, clock, logger });
 }
 
 /** Retries `ask` until Redis answers, and returns the answer. */
@@ -95,6 +101,23 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     },
     START_MS,
   );
+
+  test("if Redis answers reads but refuses writes, the failure is logged once a minute", async () => {
+    const warnings: string[] = [];
+    const clock = new SimClock();
+    const records = recordsAt(redis.url, "test", warnings, clock);
+    await raw(["CONFIG", "SET", "maxmemory", "1"]);
+    const counts: number[] = [];
+    for (let round = 0; round < 3; round++) {
+      await insist(() => records.read(CLUSTER, 9));
+      await records.create(CLUSTER, 9, "1 0 0 0").catch(() => undefined);
+      counts.push(warnings.length);
+      await clock.advance(30_000);
+    }
+    await raw(["CONFIG", "SET", "maxmemory", "0"]);
+    records.close();
+    expect(counts).toEqual([1, 1, 2]);
+  }, START_MS);
 
   test("changing a deleted or flushed witness record does not create it again", async () => {
     const records = recordsAt(redis.url);
