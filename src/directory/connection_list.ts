@@ -138,7 +138,7 @@ export class ConnectionList {
 
 /** Throws `invalid-option` for invalid options. */
 function check(options: ListOptions): void {
-  const { limit, after, nodeId = "", prefix = "", tags } = options ?? {};
+  const { limit, after, nodeId = "", prefix = "", tags = {} } = options ?? {};
   // Limits the length of filters, because a peer would treat an overlong filter as malformed and end the
   // session.
   const isFilter = (value: unknown): boolean => typeof value === "string" && value.length <= TAGS_CHARS_MAX;
@@ -148,7 +148,9 @@ function check(options: ListOptions): void {
     }`
     : after !== undefined && placeOf(after) === undefined
     ? `after must be the value next of an earlier page, not ${shown(after)}`
-    : ![nodeId, prefix, ...Object.entries(tags ?? {}).flat()].every(isFilter)
+    : typeof tags !== "object" || tags === null
+    ? `tags must be an object, as in { role: "admin" }, not ${shown(tags)}`
+    : ![nodeId, prefix, ...Object.entries(tags).flat()].every(isFilter)
     ? `nodeId, prefix and tags must be text of at most ${TAGS_CHARS_MAX} characters each`
     : undefined;
   if (problem !== undefined) throw new FlotillaError("invalid-option", `cannot list connections: ${problem}`);

@@ -152,6 +152,15 @@ describe("directory", () => {
     await expect(a.directory.list({ limit: 1, after: "x" })).rejects.toThrow("the value next");
   });
 
+  test("list() rejects tags that are not an object", async () => {
+    const [a] = world([0]).nodes as [Node];
+    for (const tags of [null, "admin", 1]) {
+      await expect(a.directory.list({ limit: 1, tags: tags as never })).rejects.toThrow(
+        "tags must be an object",
+      );
+    }
+  });
+
   test("list() rejects a prefix or tag that is too long to be sent, and the session with the other node continues", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
