@@ -101,7 +101,7 @@ export class Channels {
     this.#listeners = new Emitter(logger);
     this.#publisher = new Publisher({
       links,
-      receivers: (audience) =>
+      recipients: (audience) =>
         audience === EVERYONE ? directory.localConnections() : this.#audiences.of(audience),
       heard: (audience, data, head) => this.#heard(audience, data, head),
       memory,

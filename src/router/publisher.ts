@@ -76,12 +76,12 @@ export interface Address {
 type ResolvedAddress = { readonly audience: string; readonly except: string; readonly head: Bytes };
 
 /** A connection of this node that gets a message. */
-export type Receiver = Pick<LocalConnection, "connectionId" | "outbox">;
+export type Recipient = Pick<LocalConnection, "connectionId" | "outbox">;
 
 export interface PublisherContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   /** Returns this node's own connections that belong to an audience. */
-  readonly receivers: (audience: string) => Iterable<Receiver>;
+  readonly recipients: (audience: string) => Iterable<Recipient>;
   /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
   readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
   /** The memory budget for messages queued for this node's clients. */
@@ -311,7 +311,7 @@ export class Publisher implements LinkService {
    * of the event loop, so the copies for all connections are in memory until then.
    */
   #pass(copies: Copies, deadline: number): Published | Promise<Published> {
-    const { clock, memory, receivers, heard } = this.#context;
+    const { clock, memory, recipients, heard } = this.#context;
     const { audience, except, head } = copies.to;
     heard?.(audience, copies.data, head);
     // The memory that the message takes for one SDK client. For a plain client, it takes a little less.
@@ -323,16 +323,16 @@ export class Publisher implements LinkService {
       // With `backpressure`, the client misses the message but stays connected, so the result must report it.
       if (outcome === "backpressure") unknown = 1;
     };
-    const passOn = (connections: Iterable<Receiver>): Published | Promise<Published> => {
+    const passOn = (connections: Iterable<Recipient>): Published | Promise<Published> => {
       const remainingMs = deadline - clock.now();
-      let waiting: Receiver[] | undefined;
+      let waiting: Recipient[] | undefined;
       for (const connection of connections) {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
           accepted++;
           const copy = copies.for(outbox.sink);
-          // No deadline: the result counts this connection as a receiver, so the message must not expire in
+          // No deadline: the result counts this connection as a recipient, so the message must not expire in
           // the outbox.
           outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, done);
         } else (waiting ??= []).push(connection);
@@ -342,7 +342,7 @@ export class Publisher implements LinkService {
       if (waiting !== undefined) return sleep(clock, PAUSE_MS).then(() => passOn(waiting));
       return { connections: accepted, unknown };
     };
-    return passOn(receivers(audience));
+    return passOn(recipients(audience));
   }
 }
 
