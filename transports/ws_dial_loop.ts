@@ -71,8 +71,8 @@ export class DialLoop {
   #shareable: boolean;
   #shared = false;
   /**
-   * `resting`: the node at this address is connected. `open`: a socket is open, but its peer is not verified
-   * yet.
+   * `resting`: not dialling, because the node at this address is already connected. `open`: a socket is open,
+   * but its peer is not verified yet.
    */
   #state: "resting" | "waiting" | "dialling" | "open" | "stopped" = "resting";
   #timer: Timer | undefined;

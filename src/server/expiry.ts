@@ -54,8 +54,9 @@ export class Expiry implements SocketEvents {
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
-  /** The sequence numbers of the latest renewal that was received, and of the latest that was accepted. */
+  /** The sequence number of the last renewal received. */
   #lastReceived = 0;
+  /** The sequence number of the last renewal accepted. */
   #lastAccepted = 0;
   #ended = false;
 

@@ -28,8 +28,8 @@ interface Attachments {
 export function encodeValue(value: unknown): Bytes {
   const attachments: Attachments = { indexes: new Map(), steps: [] };
   const detached = hasBytes(value) ? detach(value, 0, "value", attachments) : value;
-  // The steps are JSON, too, so that their keys arrive exactly like those of the value. A changed key could
-  // lead to another object, such as `Object.prototype`.
+  // Encodes `steps` as JSON, because CBOR can alter a key. With an altered key, `decodeValue()` could write to
+  // the wrong object, such as `Object.prototype`.
   const json = JSON.stringify({ value: detached, steps: attachments.steps });
   return encodeCbor([json, [...attachments.indexes.keys()].map(bytesOf)]);
 }

@@ -227,7 +227,7 @@ describe("a session", () => {
     }
   });
 
-  test("a session throws an error that names the length of a frame if the frame exceeds the limit", async () => {
+  test("if a frame exceeds the size limit, the session throws an error that includes the frame's length", async () => {
     const sim = new SimLinks(10);
     const [a, b] = [sim.node("a", { frameBytesMax: 1_000 }), sim.node("b")];
     await sim.meet(a, b);

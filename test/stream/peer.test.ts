@@ -458,7 +458,7 @@ test("a finished stream leaves no listener on its connection", () => {
   expect(listeners.size).toBe(0);
 });
 
-test("a stream stops collecting a whole message when its last plain client has gone", async () => {
+test("a node stops buffering a stream's chunks once the last non-SDK recipient has disconnected", async () => {
   const fixture = new Fixture();
   fixture.connect(new FakeSink(fixture.clock));
   fixture.connect(new FakeSdk(fixture.clock));
