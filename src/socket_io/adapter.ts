@@ -21,17 +21,23 @@ export interface SocketIoNamespace {
   _onServerSideEmit(args: unknown[]): void;
 }
 
+/**
+ * Rooms as they travel between servers. Each name is wrapped, because JSON turns `undefined` in an array into
+ * `null`. Otherwise, `io.to(socketIds[absentUser])` would reach clients that have asked to join the room `null`.
+ */
+type Rooms = readonly { readonly name: string }[];
+
 /** Selects the sockets that a message applies to. An empty `rooms` list means all sockets. */
 interface Target {
-  readonly rooms: readonly string[];
-  readonly except: readonly string[];
+  readonly rooms: Rooms;
+  readonly except: Rooms;
   readonly flags: BroadcastFlags;
 }
 
 /** A notification or request between Socket.IO servers. */
 export type Message =
   | { readonly type: "broadcast"; readonly packet: object; readonly to: Target }
-  | { readonly type: "join" | "leave"; readonly rooms: string[]; readonly to: Target }
+  | { readonly type: "join" | "leave"; readonly rooms: Rooms; readonly to: Target }
   | { readonly type: "disconnect"; readonly close: boolean; readonly to: Target }
   | { readonly type: "emit"; readonly args: readonly unknown[] }
   /** The receiver answers with a `ServerAnswer`. */
@@ -110,12 +116,12 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   override addSockets(options: BroadcastOptions, rooms: string[]): void {
-    this.#tell(options, (to) => ({ type: "join", rooms, to }));
+    this.#tell(options, (to) => ({ type: "join", rooms: wrapRooms(rooms), to }));
     super.addSockets(options, rooms);
   }
 
   override delSockets(options: BroadcastOptions, rooms: string[]): void {
-    this.#tell(options, (to) => ({ type: "leave", rooms, to }));
+    this.#tell(options, (to) => ({ type: "leave", rooms: wrapRooms(rooms), to }));
     super.delSockets(options, rooms);
   }
 
@@ -222,9 +228,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "broadcast":
         return super.broadcast(message.packet, optionsOf(message.to));
       case "join":
-        return super.addSockets(optionsOf(message.to), message.rooms);
+        return super.addSockets(optionsOf(message.to), unwrapRooms(message.rooms));
       case "leave":
-        return super.delSockets(optionsOf(message.to), message.rooms);
+        return super.delSockets(optionsOf(message.to), unwrapRooms(message.rooms));
       case "disconnect":
         return super.disconnectSockets(optionsOf(message.to), message.close);
       case "emit":
@@ -322,9 +328,17 @@ function timeoutOf({ timeout = 0 }: BroadcastFlags = {}): number {
 }
 
 function targetOf({ rooms, except, flags }: BroadcastOptions): Target {
-  return { rooms: [...rooms], except: [...except ?? []], flags: flags ?? {} };
+  return { rooms: wrapRooms(rooms), except: wrapRooms(except ?? []), flags: flags ?? {} };
 }
 
 function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
-  return { rooms: new Set(rooms), except: new Set(except), flags };
+  return { rooms: new Set(unwrapRooms(rooms)), except: new Set(unwrapRooms(except)), flags };
+}
+
+function wrapRooms(names: Iterable<string>): Rooms {
+  return [...names].map((name) => ({ name }));
+}
+
+function unwrapRooms(rooms: Rooms): string[] {
+  return rooms.map(({ name }) => name);
 }

@@ -70,6 +70,18 @@ describe("events for clients", () => {
     ]);
   });
 
+  test("an event for the room `undefined` does not reach the room `null` on other servers", async () => {
+    await using servers = await three();
+    const [a, b, c] = servers.all;
+    const heard = heardBy(servers.all, "private");
+    const missing = new Map<string, string>().get("absent user") as string;
+    for (const { socket } of [a, b]) socket.join(JSON.parse("null"));
+    a.io.in(c.socket.id).socketsJoin(missing);
+    a.io.to(missing).emit("private", 1);
+    await settled(servers);
+    expect(heard).toEqual([[], [], [1]]);
+  });
+
   test("the clients of all servers get the events of one server in the order in which it emits them", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
