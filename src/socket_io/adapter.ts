@@ -158,10 +158,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     const stop = this.#cluster.onNodeRequest(acks, (values) => {
       for (const value of decodeCbor(values as Bytes) as Bytes[]) acknowledge(decodeValue(value));
     });
-    // The main namespace waits, because it closes only with the server. Socket.IO may close a dynamic
-    // namespace as soon as its last local socket has left.
-    const main: unknown = this.nsp.server.sockets.adapter;
-    (main instanceof ClusterAdapter ? main : this).#wait(timeoutMs, stop);
+    this.#main.#wait(timeoutMs, stop);
     const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
     return this.#ask<number>(message, timeoutMs).then((answers) => {
       for (const clients of answers.answers) countClients(clients);
@@ -198,6 +195,15 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       const error = new FlotillaError("timeout", `timeout reached: missing ${missing} responses`);
       acknowledge(missing === 0 ? null : error, values);
     });
+  }
+
+  /**
+   * The adapter of the main namespace, which closes only with the server. It holds the waits that must outlast
+   * a dynamic namespace, because Socket.IO may close one as soon as its last local socket has left.
+   */
+  get #main(): ClusterAdapter {
+    const main: unknown = this.nsp.server.sockets.adapter;
+    return main instanceof ClusterAdapter ? main : this;
   }
 
   /** Calls `ended` after `timeoutMs`, when this server closes, or when the returned function is called. */
@@ -295,14 +301,15 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    * event. Resolves with undefined if this server closes first. Rejects if the value cannot be encoded.
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
+    const waits = this.#main.#waits;
     return new Promise((resolve, reject) => {
       const answer = (given?: ServerAnswer): void => {
         timer.cancel();
-        this.#waits.delete(answer);
+        waits.delete(answer);
         resolve(given);
       };
       const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
-      this.#waits.add(answer);
+      waits.add(answer);
       const acknowledge = (value: unknown): void => {
         try {
           // Encodes at once, because the listener may change the value after this call.

@@ -292,6 +292,22 @@ describe("events for other servers", () => {
     expect(await a.io.serverSideEmitWithAck("collect")).toEqual([{ visits: 7 }, { visits: 7 }]);
   });
 
+  test("a server can acknowledge an event after its listener has emptied the dynamic namespace", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const receiver = await startServer(b.cluster, { cleanupEmptyChildNamespaces: true });
+    servers.all.push(receiver);
+    receiver.io.of(/^\/room-\d+$/);
+    const client = receiver.client.io.socket("/room-7");
+    await until("the client is connected", () => client.connected);
+    const room = receiver.io.of("/room-7");
+    room.on("end", (callback: (value: string) => void) => {
+      room.local.disconnectSockets();
+      callback("ended");
+    });
+    expect(await a.io.of("/room-7").serverSideEmitWithAck("end")).toEqual(["ended"]);
+  });
+
   test("an answer that cannot be encoded counts as missing, and its callback does not throw", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
