@@ -111,7 +111,7 @@ export class LocalServers<Message> {
     // too large.
     if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
     this.#batch.push([sender, namespace, encoded]);
-    this.#batchBytes += encoded.byteLength;
+    this.#batchBytes += namespace.length + encoded.byteLength;
     if (this.#batchBytes > BATCH_BYTES_MAX) this.#flush();
     else if (this.#batch.length === 1) this.#flushLater();
   }

@@ -49,3 +49,13 @@ test("a very large message gets its own batch, so that no other message is lost 
   await Promise.resolve();
   expect(batches).toEqual([["1"], [long], ["2"]]);
 });
+
+test("the name of a namespace, which a client may choose, counts towards the size of a batch", async () => {
+  const { cluster, batches } = recorder();
+  const servers = new LocalServers<string>(cluster);
+  const namespace = "/".padEnd(600_000, "x");
+  const id = servers.join({ namespace, receive: () => undefined });
+  for (const message of ["1", "2", "3"]) servers.tell(id, namespace, message);
+  await Promise.resolve();
+  expect(batches).toEqual([["1", "2"], ["3"]]);
+});
