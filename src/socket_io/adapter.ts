@@ -21,17 +21,23 @@ export interface SocketIoNamespace {
   _onServerSideEmit(args: unknown[]): void;
 }
 
+/**
+ * Rooms as they travel between servers. Each name is wrapped, because JSON turns `undefined` in an array into
+ * `null`. Otherwise, `io.to(socketIds[absentUser])` would reach clients that have asked to join the room `null`.
+ */
+type Rooms = readonly { readonly name: string }[];
+
 /** Selects the sockets that a message applies to. An empty `rooms` list means all sockets. */
 interface Target {
-  readonly rooms: readonly string[];
-  readonly except: readonly string[];
+  readonly rooms: Rooms;
+  readonly except: Rooms;
   readonly flags: BroadcastFlags;
 }
 
 /** A notification or request between Socket.IO servers. */
 export type Message =
   | { readonly type: "broadcast"; readonly packet: object; readonly to: Target }
-  | { readonly type: "join" | "leave"; readonly rooms: string[]; readonly to: Target }
+  | { readonly type: "join" | "leave"; readonly rooms: Rooms; readonly to: Target }
   | { readonly type: "disconnect"; readonly close: boolean; readonly to: Target }
   | { readonly type: "emit"; readonly args: readonly unknown[] }
   /** The receiver answers with a `ServerAnswer`. */
@@ -110,12 +116,12 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   override addSockets(options: BroadcastOptions, rooms: string[]): void {
-    this.#tell(options, (to) => ({ type: "join", rooms, to }));
+    this.#tell(options, (to) => ({ type: "join", rooms: wrapRooms(rooms), to }));
     super.addSockets(options, rooms);
   }
 
   override delSockets(options: BroadcastOptions, rooms: string[]): void {
-    this.#tell(options, (to) => ({ type: "leave", rooms, to }));
+    this.#tell(options, (to) => ({ type: "leave", rooms: wrapRooms(rooms), to }));
     super.delSockets(options, rooms);
   }
 
@@ -152,10 +158,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     const stop = this.#cluster.onNodeRequest(acks, (values) => {
       for (const value of decodeCbor(values as Bytes) as Bytes[]) acknowledge(decodeValue(value));
     });
-    // The main namespace waits, because it closes only with the server. Socket.IO may close a dynamic
-    // namespace as soon as its last local socket has left.
-    const main: unknown = this.nsp.server.sockets.adapter;
-    (main instanceof ClusterAdapter ? main : this).#wait(timeoutMs, stop);
+    this.#main.#wait(timeoutMs, stop);
     const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
     return this.#ask<number>(message, timeoutMs).then((answers) => {
       for (const clients of answers.answers) countClients(clients);
@@ -194,6 +197,15 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     });
   }
 
+  /**
+   * The adapter of the main namespace, which closes only with the server. It holds the waits that must outlast
+   * a dynamic namespace, because Socket.IO may close one as soon as its last local socket has left.
+   */
+  get #main(): ClusterAdapter {
+    const main: unknown = this.nsp.server.sockets.adapter;
+    return main instanceof ClusterAdapter ? main : this;
+  }
+
   /** Calls `ended` after `timeoutMs`, when this server closes, or when the returned function is called. */
   #wait(timeoutMs: number, ended: () => void): () => void {
     const end = (): void => {
@@ -222,9 +234,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "broadcast":
         return super.broadcast(message.packet, optionsOf(message.to));
       case "join":
-        return super.addSockets(optionsOf(message.to), message.rooms);
+        return super.addSockets(optionsOf(message.to), unwrapRooms(message.rooms));
       case "leave":
-        return super.delSockets(optionsOf(message.to), message.rooms);
+        return super.delSockets(optionsOf(message.to), unwrapRooms(message.rooms));
       case "disconnect":
         return super.disconnectSockets(optionsOf(message.to), message.close);
       case "emit":
@@ -289,14 +301,15 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    * event. Resolves with undefined if this server closes first. Rejects if the value cannot be encoded.
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
+    const waits = this.#main.#waits;
     return new Promise((resolve, reject) => {
       const answer = (given?: ServerAnswer): void => {
         timer.cancel();
-        this.#waits.delete(answer);
+        waits.delete(answer);
         resolve(given);
       };
       const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
-      this.#waits.add(answer);
+      waits.add(answer);
       const acknowledge = (value: unknown): void => {
         try {
           // Encodes at once, because the listener may change the value after this call.
@@ -322,9 +335,17 @@ function timeoutOf({ timeout = 0 }: BroadcastFlags = {}): number {
 }
 
 function targetOf({ rooms, except, flags }: BroadcastOptions): Target {
-  return { rooms: [...rooms], except: [...except ?? []], flags: flags ?? {} };
+  return { rooms: wrapRooms(rooms), except: wrapRooms(except ?? []), flags: flags ?? {} };
 }
 
 function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
-  return { rooms: new Set(rooms), except: new Set(except), flags };
+  return { rooms: new Set(unwrapRooms(rooms)), except: new Set(unwrapRooms(except)), flags };
+}
+
+function wrapRooms(names: Iterable<string>): Rooms {
+  return [...names].map((name) => ({ name }));
+}
+
+function unwrapRooms(rooms: Rooms): string[] {
+  return rooms.map(({ name }) => name);
 }

@@ -70,6 +70,18 @@ describe("events for clients", () => {
     ]);
   });
 
+  test("an event for the room `undefined` does not reach the room `null` on other servers", async () => {
+    await using servers = await three();
+    const [a, b, c] = servers.all;
+    const heard = heardBy(servers.all, "private");
+    const missing = new Map<string, string>().get("absent user") as string;
+    for (const { socket } of [a, b]) socket.join(JSON.parse("null"));
+    a.io.in(c.socket.id).socketsJoin(missing);
+    a.io.to(missing).emit("private", 1);
+    await settled(servers);
+    expect(heard).toEqual([[], [], [1]]);
+  });
+
   test("the clients of all servers get the events of one server in the order in which it emits them", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
@@ -278,6 +290,22 @@ describe("events for other servers", () => {
       });
     }
     expect(await a.io.serverSideEmitWithAck("collect")).toEqual([{ visits: 7 }, { visits: 7 }]);
+  });
+
+  test("a server can acknowledge an event after its listener has emptied the dynamic namespace", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const receiver = await startServer(b.cluster, { cleanupEmptyChildNamespaces: true });
+    servers.all.push(receiver);
+    receiver.io.of(/^\/room-\d+$/);
+    const client = receiver.client.io.socket("/room-7");
+    await until("the client is connected", () => client.connected);
+    const room = receiver.io.of("/room-7");
+    room.on("end", (callback: (value: string) => void) => {
+      room.local.disconnectSockets();
+      callback("ended");
+    });
+    expect(await a.io.of("/room-7").serverSideEmitWithAck("end")).toEqual(["ended"]);
   });
 
   test("an answer that cannot be encoded counts as missing, and its callback does not throw", async () => {
