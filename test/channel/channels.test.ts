@@ -119,6 +119,18 @@ describe("channels", () => {
     expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
   });
 
+  test("a short publication for a slow subscriber does not keep the rest of its link packet in memory", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const bob = b.connectSdk("bob", 1);
+    b.connect("eve");
+    const [quiet, busy] = [a.cluster.channel("quiet"), a.cluster.channel("busy")];
+    await sim.settle(Promise.all([quiet.add("bob"), busy.add("eve")]));
+    await sim.settle(Promise.all([quiet.publish("hi"), busy.publish("x".repeat(50_000))]));
+    await sim.clock.runUntil(() => bob.received.length > 0, 1_000);
+    expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
+  });
+
   test("a slow SDK client learns of its removal from a channel even while the node drops messages to it", async () => {
     await using it = await world({ slowConsumer: "drop" });
     const { sim, a } = it;
