@@ -62,6 +62,7 @@ export class Audiences {
    */
   onReunion: () => void = () => {};
   #lastNumber = 0;
+  #hasJoined = false;
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor({ links, clock, random, logger, options }: AudiencesContext) {
@@ -77,7 +78,7 @@ export class Audiences {
     this.#subscriptions = new Subscriptions(this.#subscriptionClaims, clock);
     this.#replication = new Replication(SUBSCRIPTIONS_PORT, this.#subscriptionClaims, clock, logger);
     this.#memberClaims = claims();
-    this.#presence = new Presence(this.#memberClaims, clock);
+    this.#presence = new Presence(this.#memberClaims, clock, (nodeId) => this.#isLearning(nodeId));
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
@@ -123,11 +124,9 @@ export class Audiences {
     return true;
   }
 
-  /**
-   * Must be called once this node has joined the cluster. Members discovered earlier trigger no `join` event.
-   */
+  /** Must be called once this node has joined the cluster. */
   joined(): void {
-    this.#presence.hasJoined = true;
+    this.#hasJoined = true;
   }
 
   start(): void {
@@ -237,6 +236,14 @@ export class Audiences {
     const isKnown = this.#replication.isConfirmed(this.#subscriptions.changeOf(audience));
     if (!isKnown) await this.#replication.confirmed();
     await members;
+  }
+
+  /** Whether this node has just started, and is still receiving the members that a peer already had. */
+  #isLearning(nodeId: string): boolean {
+    return !this.#hasJoined &&
+      [...this.#memberReplication.receivers()].some(({ owner, synced }) =>
+        owner.nodeId === nodeId && !synced
+      );
   }
 
   #hasPresence(audience: string): boolean {

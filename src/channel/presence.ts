@@ -32,13 +32,9 @@ interface Watch {
  * replicated table `claims` for each of its own members.
  */
 export class Presence {
-  /**
-   * Whether this node has joined the cluster. Until then, it is still learning who the members are, and does
-   * not emit `join` for them.
-   */
-  hasJoined = false;
   readonly #claims: Claims;
   readonly #clock: Clock;
+  readonly #isLearning: (nodeId: string) => boolean;
   /** The members' keys in the `claims` table, by channel. */
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
@@ -54,9 +50,11 @@ export class Presence {
    */
   #lastHandle = 0;
 
-  constructor(claims: Claims, clock: Clock) {
+  /** No `join` is emitted for the members on a node while `isLearning` returns true for that node. */
+  constructor(claims: Claims, clock: Clock, isLearning: (nodeId: string) => boolean) {
     this.#claims = claims;
     this.#clock = clock;
+    this.#isLearning = isLearning;
     claims.onChange((id) => this.#changed(id));
   }
 
@@ -155,7 +153,7 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
-    if (member !== undefined) attendance.present(member, this.hasJoined);
+    if (member !== undefined) attendance.present(member, !this.#isLearning(member.nodeId));
     else attendance.absent(connectionIdIn(id), slot !== NONE);
   }
 

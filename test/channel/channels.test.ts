@@ -518,6 +518,22 @@ describe("members", () => {
     expect(joined).toEqual(["ann"]);
   });
 
+  test("a new node emits `join` for new members while it still waits for an unreachable node", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    sim.hub.block("d", "c");
+    const d = await sim.node("d", ROOMS);
+    const joined: string[] = [];
+    d.cluster.channel("room:1").on("join", ({ connectionId }) => joined.push(connectionId));
+    await sim.clock.advance(1_000);
+    expect(d.cluster.ready).toBe(false);
+    a.connect("ann");
+    d.connect("dan");
+    await sim.settle(a.cluster.channel("room:1").add("ann"));
+    await sim.settle(d.cluster.channel("room:1").add("dan"));
+    expect(joined).toEqual(["ann", "dan"]);
+  });
+
   test("if a `join` listener removes the client, `leave` follows `join`, and the client sees no later joins", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
