@@ -6,7 +6,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
-import type { Links, LinkService } from "../link/contract.ts";
+import { CONTROL, type Links, type LinkService, type Session } from "../link/contract.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
 import {
@@ -21,8 +21,11 @@ import { matcherOf } from "./pattern.ts";
 import { Presence } from "./presence.ts";
 import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
-/** The maximum number of unreachable nodes to remember. */
-const UNREACHABLE_MAX = 1_000;
+/**
+ * A one-byte frame on `MEMBERS_PORT`. It says that the sender had already joined the cluster when the session
+ * began. The frames of the replicated table begin with lower bytes.
+ */
+const ALREADY_JOINED = 255;
 
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
@@ -54,11 +57,11 @@ export class Audiences {
   readonly #memberClaims: Claims;
   readonly #presence: Presence;
   readonly #memberReplication: Replication;
-  /** Maps the nodeId of each unreachable node to its incarnation, an id that changes on every restart. */
-  readonly #unreachable = new Map<string, string>();
+  /** The sessions that began after this node had joined the cluster. */
+  readonly #lateSessions = new WeakSet<Session>();
   /**
-   * Called when an unreachable node is back without having restarted. That node and this one have missed each
-   * other's publications in the meantime.
+   * Called when this node connects to a peer after both have joined the cluster, for example after a partition.
+   * The two nodes have missed each other's publications until then.
    */
   onReunion: () => void = () => {};
   #lastNumber = 0;
@@ -82,20 +85,20 @@ export class Audiences {
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
-      ...serviceOf(this.#memberReplication),
       suspect: (session, suspected) => this.#memberReplication.suspect(session, suspected),
       up: (session) => {
-        const { nodeId, incarnation } = session;
-        this.#presence.nodeUp(nodeId);
+        this.#presence.nodeUp(session.nodeId);
         this.#memberReplication.up(session);
-        if (this.#unreachable.get(nodeId) === incarnation) this.onReunion();
-        this.#unreachable.delete(nodeId);
+        if (!this.#hasJoined) return;
+        this.#lateSessions.add(session);
+        session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(ALREADY_JOINED));
+      },
+      frame: (session, _lane, frame) => {
+        if (frame[0] !== ALREADY_JOINED) this.#memberReplication.frame(session, frame);
+        else if (this.#lateSessions.delete(session)) this.onReunion();
       },
       down: (session, reason) => {
         this.#presence.nodeDown(session.nodeId, reason === "timeout" ? peerTimeoutMs : 0);
-        if (reason !== "left") this.#unreachable.set(session.nodeId, session.incarnation);
-        const [oldest = ""] = this.#unreachable.keys();
-        if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
         this.#memberReplication.down(session);
       },
     });

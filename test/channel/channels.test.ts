@@ -745,6 +745,26 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
+  test("SDK clients learn that they may have missed publications if a node started during a partition, but not after a normal start", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    await sim.node("e");
+    await sim.whole();
+    sim.hub.block("a", "d");
+    sim.hub.block("d", "a");
+    const d = await sim.node("d");
+    const dan = d.connectSdk("dan");
+    await sim.settle(d.cluster.channel("news").add("dan"));
+    const kinds = (): unknown => [alice, dan].map(({ received }) => received.map((frame) => frame[0]));
+    expect(kinds()).toEqual([[], []]);
+    sim.hub.heal();
+    await sim.whole();
+    await sim.clock.advance(10);
+    expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
