@@ -91,6 +91,8 @@ export class Channels {
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
   /** The full outboxes that dropped a notification. Each gets a `missed` frame as soon as it has room. */
   readonly #lagging = new Set<Outbox>();
+  /** By channel: the query for members that is in flight, and the query that follows it. */
+  readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
@@ -233,7 +235,19 @@ export class Channels {
   async members(name: string): Promise<Member[]> {
     checkChannelName(name);
     await this.#context.joined();
-    return this.#audiences.presenceOf(name)?.members() ?? await this.#listed(channelAudience(name));
+    return this.#audiences.presenceOf(name)?.members() ?? [...await this.#sharedListing(name)];
+  }
+
+  /**
+   * Runs one query per channel at a time. If all clients of a room had their own queries, the replies would
+   * overflow the peers' queues. Callers share the next query, because the one in flight may be stale.
+   */
+  #sharedListing(name: string): Promise<Member[]> {
+    const listing = this.#listings.get(name);
+    if (listing !== undefined) return listing.next ??= listing.current.then(() => this.#sharedListing(name));
+    const current = this.#listed(channelAudience(name)).finally(() => this.#listings.delete(name));
+    this.#listings.set(name, { current });
+    return current;
   }
 
   /**

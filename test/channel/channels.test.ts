@@ -376,6 +376,32 @@ describe("members", () => {
     },
   );
 
+  test("without presence, 300 concurrent calls of members() each list all members of another node", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
+    for (const name of names) b.connect(name);
+    const room = a.cluster.channel("news");
+    await sim.settle(Promise.all(names.map((name) => room.add(name, { info: "x".repeat(1_000) }))));
+    const lists = await sim.settle(Promise.all(Array.from({ length: 300 }, () => room.members())));
+    expect([...new Set(lists.map(({ length }) => length))]).toEqual([100]);
+  });
+
+  test("members() lists a connection that was added while an earlier call was in flight", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    for (const name of ["alice", "ann"]) a.connect(name);
+    b.connect("bob");
+    const room = a.cluster.channel("news");
+    await sim.settle(Promise.all([room.add("alice"), room.add("bob")]));
+    sim.hub.setFaults({ latencyMs: 100 });
+    const earlier = room.members();
+    await sim.clock.advance(10);
+    await sim.settle(room.add("ann"));
+    const lists = await sim.settle(Promise.all([earlier, room.members()]));
+    expect(lists.map(({ length }) => length)).toEqual([2, 3]);
+  });
+
   test("members() returns exactly the current members while many join and leave", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
