@@ -252,7 +252,8 @@ export class Channels {
 
   /**
    * Returns the first `limit` channels in the order of their names, each with its number of members. Skips
-   * channels without subscribers. Each returned name begins with `prefix` and sorts after `after`.
+   * channels that have had no subscriber or listener for a second. Each returned name begins with `prefix` and
+   * sorts after `after`.
    */
   async list(
     { prefix = "", after = "", limit }: { prefix?: string; after?: string; limit: number },
