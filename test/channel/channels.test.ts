@@ -119,6 +119,18 @@ describe("channels", () => {
     expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
   });
 
+  test("a short publication for a slow subscriber does not keep the rest of its link packet in memory", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const bob = b.connectSdk("bob", 1);
+    b.connect("eve");
+    const [quiet, busy] = [a.cluster.channel("quiet"), a.cluster.channel("busy")];
+    await sim.settle(Promise.all([quiet.add("bob"), busy.add("eve")]));
+    await sim.settle(Promise.all([quiet.publish("hi"), busy.publish("x".repeat(50_000))]));
+    await sim.clock.runUntil(() => bob.received.length > 0, 1_000);
+    expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
+  });
+
   test("a slow SDK client learns of its removal from a channel even while the node drops messages to it", async () => {
     await using it = await world({ slowConsumer: "drop" });
     const { sim, a } = it;
@@ -364,6 +376,32 @@ describe("members", () => {
     },
   );
 
+  test("without presence, 300 concurrent calls of members() each list all members of another node", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
+    for (const name of names) b.connect(name);
+    const room = a.cluster.channel("news");
+    await sim.settle(Promise.all(names.map((name) => room.add(name, { info: "x".repeat(1_000) }))));
+    const lists = await sim.settle(Promise.all(Array.from({ length: 300 }, () => room.members())));
+    expect([...new Set(lists.map(({ length }) => length))]).toEqual([100]);
+  });
+
+  test("members() lists a connection that was added while an earlier call was in flight", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    for (const name of ["alice", "ann"]) a.connect(name);
+    b.connect("bob");
+    const room = a.cluster.channel("news");
+    await sim.settle(Promise.all([room.add("alice"), room.add("bob")]));
+    sim.hub.setFaults({ latencyMs: 100 });
+    const earlier = room.members();
+    await sim.clock.advance(10);
+    await sim.settle(room.add("ann"));
+    const lists = await sim.settle(Promise.all([earlier, room.members()]));
+    expect(lists.map(({ length }) => length)).toEqual([2, 3]);
+  });
+
   test("members() returns exactly the current members while many join and leave", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
@@ -504,6 +542,22 @@ describe("members", () => {
     a.connect("ann");
     await sim.settle(cluster.channel("room:1").add("ann"));
     expect(joined).toEqual(["ann"]);
+  });
+
+  test("a new node emits `join` for new members while it still waits for an unreachable node", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    sim.hub.block("d", "c");
+    const d = await sim.node("d", ROOMS);
+    const joined: string[] = [];
+    d.cluster.channel("room:1").on("join", ({ connectionId }) => joined.push(connectionId));
+    await sim.clock.advance(1_000);
+    expect(d.cluster.ready).toBe(false);
+    a.connect("ann");
+    d.connect("dan");
+    await sim.settle(a.cluster.channel("room:1").add("ann"));
+    await sim.settle(d.cluster.channel("room:1").add("dan"));
+    expect(joined).toEqual(["ann", "dan"]);
   });
 
   test("if a `join` listener removes the client, `leave` follows `join`, and the client sees no later joins", async () => {
@@ -715,6 +769,26 @@ describe("a node that does not answer", () => {
     const second = sim.clock.now();
     expect(await sim.settle(room.publish("second"))).toEqual({ connections: 0, unknown: 1 });
     expect(sim.clock.now() - second).toBeLessThan(10);
+  });
+
+  test("SDK clients learn that they may have missed publications if a node started during a partition, but not after a normal start", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    await sim.node("e");
+    await sim.whole();
+    sim.hub.block("a", "d");
+    sim.hub.block("d", "a");
+    const d = await sim.node("d");
+    const dan = d.connectSdk("dan");
+    await sim.settle(d.cluster.channel("news").add("dan"));
+    const kinds = (): unknown => [alice, dan].map(({ received }) => received.map((frame) => frame[0]));
+    expect(kinds()).toEqual([[], []]);
+    sim.hub.heal();
+    await sim.whole();
+    await sim.clock.advance(10);
+    expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
   });
 
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
