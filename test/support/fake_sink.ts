@@ -31,7 +31,8 @@ export class FakeSink implements ConnectionSink {
     const bytes = typeof data === "string" ? utf8(data).byteLength : data.byteLength;
     this.#buffer.push({ data, left: bytes });
     this.bufferedBytes += bytes;
-    if (this.#bytesPerMs === Infinity) this.#take(Infinity);
+    // An empty message has no bytes to wait for.
+    if (this.#bytesPerMs === Infinity || this.bufferedBytes === 0) this.#take(Infinity);
     else this.#drain();
     return true;
   }
