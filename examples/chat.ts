@@ -45,7 +45,7 @@ async function cookieFor(user: string): Promise<string> {
 
 /** Returns the user who has signed in, or null if there is no cookie or its signature is wrong. */
 async function userOf(cookies: string | null | undefined): Promise<string | null> {
-  const [, user = "", signature = ""] = /\buser=(\w+)\.(\w+)/.exec(cookies ?? "") ?? [];
+  const [, user = "", signature = ""] = /(?:^|; *)user=(\w+)\.(\w+)/.exec(cookies ?? "") ?? [];
   const isGenuine = await crypto.subtle.verify("HMAC", key, Buffer.from(signature, "hex"), bytes(user));
   return isGenuine ? user : null;
 }
