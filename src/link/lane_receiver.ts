@@ -69,7 +69,10 @@ export class LaneReceiver {
       );
     }
     if (first && last) {
-      this.#deliver(port, payload);
+      // Copies a frame that is a small part of its packet. Otherwise, a message queued for a slow client would
+      // keep the whole packet in memory.
+      const isSmallPart = payload.byteLength * 2 < payload.buffer.byteLength;
+      this.#deliver(port, isSmallPart ? new Uint8Array(payload) : payload);
       return;
     }
     const incomplete = this.#incomplete ??= { port, frame: new Uint8Array(total), filled: 0 };

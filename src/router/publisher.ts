@@ -18,7 +18,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
-import { type Bytes, concatBytes, getUint48, ownBytes, unhex } from "../lib/bytes.ts";
+import { type Bytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
@@ -233,15 +233,13 @@ export class Publisher implements LinkService {
   }
 
   /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
-  frame(session: Session, lane: Lane, frame: Bytes): void {
+  frame(session: Session, lane: Lane, payload: Bytes): void {
     if (lane === CONTROL) {
-      const reader = new ByteReader(frame, "the answer to a publication");
+      const reader = new ByteReader(payload, "the answer to a publication");
       const [number, connections, unknown] = [reader.varint(), reader.varint(), reader.varint()];
       reader.end();
       return this.#answers.answered(session, number, { connections, unknown });
     }
-    // The frame may be a view of a much longer packet, which a slow subscriber would keep in memory.
-    const payload = ownBytes(frame);
     const reader = new ByteReader(payload, "a publication");
     const form = reader.byte();
     if (lane !== MESSAGES || form > 1) throw reader.malformed(`has the form ${form} on lane ${lane}`);

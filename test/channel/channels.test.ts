@@ -131,6 +131,17 @@ describe("channels", () => {
     expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
   });
 
+  test("a short direct message for a slow client does not keep the rest of its link packet in memory", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const bob = b.connect("bob", 1);
+    b.connect("eve");
+    await sim.clock.advance(100);
+    const send = (id: string, bytes: number) => a.cluster.routeMessage(id, new Uint8Array(bytes));
+    await sim.settle(Promise.all([send("bob", 2), send("eve", 50_000)]));
+    expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
+  });
+
   test("a slow SDK client learns of its removal from a channel even while the node drops messages to it", async () => {
     await using it = await world({ slowConsumer: "drop" });
     const { sim, a } = it;
