@@ -191,6 +191,8 @@ export class ClientChannels {
     try {
       await this.#enter(channel, wish);
     } catch (thrown) {
+      // The checked subscription may have ended, and the application may have added the client since.
+      if (this.#subscribed.get(channel) !== wish) return;
       if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
       if (hasCode(thrown, "unauthorized")) {
         this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);

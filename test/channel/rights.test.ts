@@ -363,6 +363,19 @@ describe("new credentials", () => {
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
   });
 
+  test("a late refusal for a channel that the client has left does not undo a later add()", async () => {
+    const late = Promise.withResolvers<boolean>();
+    const answers = [true];
+    await using it = await world(() => answers.shift() ?? late.promise);
+    await it.sim.settle(it.channels.subscribe("news"));
+    const renewing = it.channels.renewed({});
+    await it.request(TOPIC.unsubscribe, "news");
+    await it.sim.settle(it.node.cluster.channel("news").add("alice"));
+    late.resolve(false);
+    await it.sim.settle(renewing);
+    expect(await it.members("news")).toEqual(["alice"]);
+  });
+
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
