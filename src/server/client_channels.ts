@@ -19,7 +19,9 @@ interface Wish {
   /** How many times the client has asked to subscribe. */
   requests: number;
   /** The latest `info` that was granted. A renewal may change it while an older request is pending. */
-  info: unknown;
+  info?: unknown;
+  /** Whether an `info` was granted when the subscription was last updated. */
+  hadInfo: boolean;
 }
 
 /** Handles one client's channel requests, such as subscribing and publishing. */
@@ -143,7 +145,7 @@ export class ClientChannels {
   }
 
   #wishFor(channel: string): Wish {
-    const wish = this.#subscribed.get(channel) ?? { presence: false, requests: 0, info: undefined };
+    const wish = this.#subscribed.get(channel) ?? { presence: false, requests: 0, hadInfo: false };
     this.#subscribed.set(channel, wish);
     return wish;
   }
@@ -154,7 +156,9 @@ export class ClientChannels {
     if (presence) await this.#rights.check("presence", channel);
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;
-    const { info } = wish;
+    // Null clears the info of older credentials. Undefined keeps an info that the application set with `add()`.
+    const { info = wish.hadInfo ? null : undefined } = wish;
+    wish.hadInfo = wish.info !== undefined;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
   }
 

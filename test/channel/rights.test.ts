@@ -376,6 +376,17 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
+  test("new credentials without info clear the info of the old ones, but not that of a later add()", async () => {
+    await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
+    const room = it.node.cluster.channel("room:1");
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    await it.sim.settle(it.channels.renewed({}));
+    expect(await room.members()).toMatchObject([{ info: null }]);
+    await it.sim.settle(room.add("alice", { info: "guest" }));
+    await it.sim.settle(it.channels.renewed({}));
+    expect(await room.members()).toMatchObject([{ info: "guest" }]);
+  });
+
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
