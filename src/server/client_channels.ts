@@ -198,7 +198,8 @@ export class ClientChannels {
       // The checked subscription may have ended, and the application may have added the client since.
       if (this.#subscribed.get(channel) !== wish) return;
       if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
-      if (hasCode(thrown, "unauthorized")) {
+      const isInfoInvalid = hasCode(thrown, "too-large") || hasCode(thrown, "invalid-option");
+      if (hasCode(thrown, "unauthorized") || isInfoInvalid) {
         this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
       }
     }

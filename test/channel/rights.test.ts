@@ -25,7 +25,7 @@ interface World extends AsyncDisposable {
 
 /** A node with one client, `alice`. */
 async function world(
-  authorize: (access: ChannelAccess) => boolean | Promise<boolean>,
+  authorize: (access: ChannelAccess) => boolean | { info: unknown } | Promise<boolean>,
   identity: Identity = {},
 ): Promise<World> {
   const sim = new SimCluster(5);
@@ -386,6 +386,16 @@ describe("new credentials", () => {
     await it.sim.settle(it.channels.renewed({}));
     expect(await room.members()).toMatchObject([{ info: "guest" }]);
   });
+
+  test.each<[string, unknown]>([["too long", "i".repeat(1_024)], ["not JSON", 1n]])(
+    "a member is removed if the info for its new credentials is %s",
+    async (_, info) => {
+      await using it = await world(() => ({ info }), { channels: { news: { info: "admin" } } });
+      await it.sim.settle(it.channels.subscribe("news"));
+      await it.sim.settle(it.channels.renewed({}));
+      expect(await it.members("news")).toEqual([]);
+    },
+  );
 
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
