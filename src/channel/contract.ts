@@ -78,6 +78,10 @@ export interface Channel {
    * the connection gets every message that is published from then on. Rejects with `not-found` if no node has
    * the connection, `backpressure` if it is in too many channels, `invalid-option`, `too-large`, `node-lost`
    * or `timeout`.
+   *
+   * A connection has only one subscription per channel, and the client can end it with `unsubscribe()`. If the
+   * client also subscribes by itself or through its identity, a refusal by `authorize` ends the subscription,
+   * too.
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
