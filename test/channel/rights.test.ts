@@ -25,7 +25,7 @@ interface World extends AsyncDisposable {
 
 /** A node with one client, `alice`. */
 async function world(
-  authorize: (access: ChannelAccess) => boolean | Promise<boolean>,
+  authorize: (access: ChannelAccess) => boolean | { info: unknown } | Promise<boolean>,
   identity: Identity = {},
 ): Promise<World> {
   const sim = new SimCluster(5);
@@ -362,6 +362,40 @@ describe("new credentials", () => {
     await it.sim.settle(subscribing);
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
   });
+
+  test("a late refusal for a channel that the client has left does not undo a later add()", async () => {
+    const late = Promise.withResolvers<boolean>();
+    const answers = [true];
+    await using it = await world(() => answers.shift() ?? late.promise);
+    await it.sim.settle(it.channels.subscribe("news"));
+    const renewing = it.channels.renewed({});
+    await it.request(TOPIC.unsubscribe, "news");
+    await it.sim.settle(it.node.cluster.channel("news").add("alice"));
+    late.resolve(false);
+    await it.sim.settle(renewing);
+    expect(await it.members("news")).toEqual(["alice"]);
+  });
+
+  test("new credentials without info clear the info of the old ones, but not that of a later add()", async () => {
+    await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
+    const room = it.node.cluster.channel("room:1");
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    await it.sim.settle(it.channels.renewed({}));
+    expect(await room.members()).toMatchObject([{ info: null }]);
+    await it.sim.settle(room.add("alice", { info: "guest" }));
+    await it.sim.settle(it.channels.renewed({}));
+    expect(await room.members()).toMatchObject([{ info: "guest" }]);
+  });
+
+  test.each<[string, unknown]>([["too long", "i".repeat(1_024)], ["not JSON", 1n]])(
+    "a member is removed if the info for its new credentials is %s",
+    async (_, info) => {
+      await using it = await world(() => ({ info }), { channels: { news: { info: "admin" } } });
+      await it.sim.settle(it.channels.subscribe("news"));
+      await it.sim.settle(it.channels.renewed({}));
+      expect(await it.members("news")).toEqual([]);
+    },
+  );
 
   test("a subscription refused under the old credentials is checked again with the new ones", async () => {
     const old = Promise.withResolvers<boolean>();
