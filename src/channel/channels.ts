@@ -356,7 +356,9 @@ export class Channels {
   ): void {
     if (wantsPresence) this.#presenceOf(name);
     this.#audiences.join(channelAudience(name), connection, info);
-    if (wantsPresence) this.#feed(name, connection.outbox);
+    // A `join` listener may have closed the connection.
+    const isSubscribed = this.#audiences.audiencesOf(connection.outbox).has(channelAudience(name));
+    if (wantsPresence && isSubscribed) this.#feed(name, connection.outbox);
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {

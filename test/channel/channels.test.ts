@@ -589,6 +589,18 @@ describe("members", () => {
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
   });
 
+  test("if a `join` listener closes the connection, the node does not go on watching the channel for it", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    const stop = room.on("join", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+    const eve = a.connectSdk("eve");
+    await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
+    stop();
+    // Only a node that watches the channel lists disconnected members.
+    expect(await room.members()).toEqual([]);
+  });
+
   test("the error of an async `join` or `leave` listener is logged, and does not end the process", async () => {
     const failed: unknown[] = [];
     await using it = await world({
