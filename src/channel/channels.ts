@@ -8,7 +8,7 @@ import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
@@ -38,6 +38,8 @@ import {
 
 /** The maximum number of members per page of a reply. */
 const PAGE_MEMBERS = 1_000;
+/** After encoding member lists with this many characters for clients, the node yields to the event loop. */
+const TURN_CHARACTERS = 1_000_000;
 
 const channelAudience = (name: string): string => `c${name}`;
 const userAudience = (userId: string): string => `u${userId}`;
@@ -93,6 +95,8 @@ export class Channels {
   readonly #lagging = new Set<Outbox>();
   /** By channel: the query for members that is in flight, and the query that follows it. */
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
+  /** Resolves when the next member list may be encoded, with the characters encoded since the last pause. */
+  #encoding = Promise.resolve(0);
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
@@ -236,6 +240,30 @@ export class Channels {
     checkChannelName(name);
     await this.#context.joined();
     return this.#audiences.presenceOf(name)?.members() ?? [...await this.#sharedListing(name)];
+  }
+
+  /**
+   * Like `members`, but resolves with JSON text for a client. If all clients of a large room ask at once, the
+   * replies add up to gigabytes, so they are encoded over many turns of the event loop. `checkWanted` is called
+   * before the encoding, and throws if the client has gone.
+   */
+  async membersJson(name: string, checkWanted: () => void): Promise<string> {
+    checkChannelName(name);
+    await this.#context.joined();
+    const presence = this.#audiences.presenceOf(name);
+    const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
+    const earlier = this.#encoding;
+    const text = earlier.then(() => {
+      checkWanted();
+      return JSON.stringify(presence?.members() ?? listed);
+    });
+    this.#encoding = text.then(async ({ length }) => {
+      const characters = await earlier + length;
+      if (characters < TURN_CHARACTERS) return characters;
+      await sleep(this.#context.clock, 0);
+      return 0;
+    }, () => earlier);
+    return await text;
   }
 
   /**

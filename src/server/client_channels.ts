@@ -112,14 +112,16 @@ export class ClientChannels {
   }
 
   async #members(channel: string): Promise<string> {
-    if (this.#hasEnded) {
+    const checkConnected = (): void => {
+      if (!this.#hasEnded) return;
       throw new FlotillaError(
         "node-lost",
         `cannot ${VERBS.presence} ${shown(channel)}: the connection was lost`,
       );
-    }
+    };
+    checkConnected();
     await this.#rights.check("presence", channel);
-    return JSON.stringify(await this.#serving.channels.members(channel));
+    return await this.#serving.channels.membersJson(channel, checkConnected);
   }
 
   /**

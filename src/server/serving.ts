@@ -59,7 +59,10 @@ export interface Serving {
    */
   handling(handled: Promise<unknown>): void;
   /** The channel operations performed on behalf of this node's clients. */
-  readonly channels: Pick<Channels, "subscribe" | "unsubscribe" | "revoke" | "publish" | "members" | "list">;
+  readonly channels: Pick<
+    Channels,
+    "subscribe" | "unsubscribe" | "revoke" | "publish" | "membersJson" | "list"
+  >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;
 }

@@ -136,6 +136,31 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test.each(["on", "off"])(
+    "if all clients of a room call members() at once, each turn of the event loop answers only a few (presence: %s)",
+    async (presence) => {
+      const sim = new SimCluster(3);
+      const node = await sim.node("a", { channels: { room: { presence: presence === "on" } } });
+      const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
+      const clients = ids.map((id) =>
+        new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), {})
+      );
+      const room = node.cluster.channel("room");
+      await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
+      const lengths: number[] = [];
+      for (const client of clients) {
+        void client.answer(request(TOPIC.members, "room")).then((text) =>
+          lengths.push(JSON.parse(text).length)
+        );
+      }
+      await sim.clock.runUntil(() => lengths.length > 0);
+      expect(lengths.length).toBeLessThan(30);
+      await sim.clock.runUntil(() => lengths.length === 100);
+      expect([...new Set(lengths)]).toEqual([100]);
+      await sim.stop();
+    },
+  );
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

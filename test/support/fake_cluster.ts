@@ -123,7 +123,7 @@ export class FakeCluster implements ServedCluster {
         unsubscribe: () => false,
         revoke: withoutChannels,
         publish: withoutChannels,
-        members: withoutChannels,
+        membersJson: withoutChannels,
         list: withoutChannels,
       },
       countRejection: (kind) => void this.rejected[kind]++,
