@@ -27,6 +27,9 @@ import { type Subscription, Subscriptions } from "./subscriptions.ts";
  */
 const ALREADY_JOINED = 255;
 
+/** The maximum number of unreachable nodes to remember. */
+const UNREACHABLE_MAX = 1_000;
+
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
   readonly clock: Clock;
@@ -59,9 +62,11 @@ export class Audiences {
   readonly #memberReplication: Replication;
   /** The sessions that began after this node had joined the cluster. */
   readonly #lateSessions = new WeakSet<Session>();
+  /** By nodeId: the incarnation of each peer that has timed out. Such a peer may still be publishing. */
+  readonly #unreachable = new Map<string, string>();
   /**
-   * Called when this node connects to a peer after both have joined the cluster, for example after a partition.
-   * The two nodes have missed each other's publications until then.
+   * Called when this node connects to a peer whose publications it may have missed. Either both nodes had
+   * already joined the cluster, or the peer was unreachable before it restarted.
    */
   onReunion: () => void = () => {};
   #lastNumber = 0;
@@ -89,6 +94,9 @@ export class Audiences {
       up: (session) => {
         this.#presence.nodeUp(session.nodeId);
         this.#memberReplication.up(session);
+        const incarnation = this.#unreachable.get(session.nodeId) ?? session.incarnation;
+        this.#unreachable.delete(session.nodeId);
+        if (incarnation !== session.incarnation) this.onReunion();
         if (!this.#hasJoined) return;
         this.#lateSessions.add(session);
         session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(ALREADY_JOINED));
@@ -99,6 +107,9 @@ export class Audiences {
       },
       down: (session, reason) => {
         this.#presence.nodeDown(session.nodeId, reason === "timeout" ? peerTimeoutMs : 0);
+        if (reason === "timeout") this.#unreachable.set(session.nodeId, session.incarnation);
+        const [oldest = ""] = this.#unreachable.keys();
+        if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
         this.#memberReplication.down(session);
       },
     });

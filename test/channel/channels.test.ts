@@ -814,6 +814,25 @@ describe("a node that does not answer", () => {
     expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
   });
 
+  test("SDK clients learn that they may have missed publications if an unreachable node is restarted, but not after a normal restart", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    sim.hub.partition([["a", "c"], ["b"]]);
+    await sim.clock.advance(8_000);
+    expect(await sim.settle(b.cluster.channel("news").publish("hi"))).toEqual({ connections: 0, unknown: 0 });
+    let node = b;
+    for (let restart = 0; restart < 2; restart++) {
+      await sim.settle(node.cluster.shutdown());
+      sim.hub.heal();
+      node = await sim.node("b");
+      await sim.whole();
+      await sim.clock.advance(10);
+      expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+    }
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
