@@ -115,7 +115,10 @@ export interface Channel {
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
 }
 
-/** All connections of one user, on all nodes. */
+/**
+ * All connections of one user, on all nodes. A connection that has just opened on another node is included once
+ * this node has learned of it, usually within milliseconds.
+ */
 export interface User {
   readonly userId: string;
   /** Sends a message to all connections of the user, like `Channel.publish`. */
