@@ -67,6 +67,8 @@ export class Replies {
       if (this.#replies.get(id) !== remembered) return;
       remembered.bytes += byteLength;
       this.#bytes += byteLength;
+      // A burst of short requests can produce gigabytes of replies before the next request arrives.
+      this.#forgetOld();
     });
     return frame;
   }

@@ -9,3 +9,10 @@ test("a node frees the long replies that it cannot send to a client that never r
   // About a third of the 100 replies stay in memory, because the outbox lets a burst exceed its queue limit.
   expect(Number(kept)).toBeLessThan(50);
 }, 30_000);
+
+test("the reply cache stays within 32 MiB if all requests arrive before the first reply", async () => {
+  const [command, args] = commandFor("node", `${ROOT}/test/cluster/reply_cache_memory.ts`, []);
+  await using child = startChild(command, ["--expose-gc", ...args]);
+  const [, kept] = await child.waitFor(/(\d+) replies/);
+  expect(Number(kept)).toBeLessThan(35);
+}, 30_000);

@@ -1,0 +1,19 @@
+/** Answers a burst of 100 `members()` with 1 MB each, and prints how many replies stay cached. Needs `gc()`. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import { systemClock } from "../../src/lib/clock.ts";
+import { Replies } from "../../src/server/replies.ts";
+
+declare function gc(): void;
+
+/** Exported so that `gc()` cannot free the whole cache. */
+export const cache: Replies = new Replies(systemClock);
+const sender = new Uint8Array(12);
+const replies = await Promise.all(Array.from({ length: 100 }, async (_, number) => {
+  const request: RequestFrame = { kind: "request", number, ageMs: 0, sender, topic: TOPIC.members, data: "" };
+  return new WeakRef(await cache.to(request, () => Promise.resolve(new Uint8Array(1_000_000))));
+}));
+// A WeakRef keeps its target until the end of the turn.
+await sleep(0);
+gc();
+console.log(`${replies.filter((reply) => reply.deref() !== undefined).length} replies`);
