@@ -126,6 +126,8 @@ const LONG_FRAME_BYTES = 5;
 const PUBLICATION_HEADER_BYTES = 20;
 const REQUEST_HEADER_BYTES = 23;
 const REPLY_HEADER_BYTES = 6;
+/** The longest reply that a slow client gets unchanged. Refusals must fit, because the SDK acts on their code. */
+const SHORT_REPLY_BYTES_MAX = 512;
 const FORMAT = { bytes: 0, text: 1, error: 2 } as const;
 
 /** Describes a stream in its `open` message. */
@@ -289,15 +291,12 @@ export function encodeReply(number: number, data: string | Uint8Array | Flotilla
   return frame;
 }
 
-/**
- * Returns a short error frame to send to a slow client in place of a long `reply`. If `reply` is not longer
- * than that error, returns `reply` itself.
- */
+/** Returns an error frame to send to a slow client in place of a long `reply`. Returns a short reply unchanged. */
 export function withoutData(reply: Bytes): Bytes {
+  if (reply.byteLength <= SHORT_REPLY_BYTES_MAX) return reply;
   const why = "the request was handled, but the reply is too long while so much data waits for this client";
   const error = new FlotillaError("too-large", `cannot get a reply: ${why}`);
-  const frame = encodeReply(getUint32(reply, 1), error);
-  return frame.byteLength < reply.byteLength ? frame : reply;
+  return encodeReply(getUint32(reply, 1), error);
 }
 
 /**

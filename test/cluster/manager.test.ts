@@ -8,6 +8,7 @@ import {
 } from "../../src/client_protocol.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { createCluster } from "../../src/create.ts";
+import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -229,7 +230,8 @@ describe("a node of the cluster", () => {
     await sim.clock.advance(1);
     void node.cluster.routeMessage("alice", "x".repeat(900));
     await sim.clock.advance(1);
-    const sent = ["short", "x".repeat(900)].map((data, number) =>
+    const refusal = new FlotillaError("handler-failed", "a refusal that names a channel".padEnd(200, "."));
+    const sent = ["short", "x".repeat(900), refusal].map((data, number) =>
       node.cluster.reply("alice", sdk, Promise.resolve(encodeReply(number, data)))
     );
     await sim.clock.advance(1);
@@ -240,6 +242,7 @@ describe("a node of the cluster", () => {
     expect(replies).toMatchObject([
       { kind: "reply", number: 0, data: "short" },
       { kind: "reply", number: 1, data: { code: "too-large" } },
+      { kind: "reply", number: 2, data: { code: "handler-failed" } },
     ]);
     await sim.stop();
   });
