@@ -6,7 +6,10 @@ import type { ClientSettings, RequestOptions } from "./contract.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
-/** The maximum number of pending requests. */
+/**
+ * The maximum number of pending requests. The limit is twice as high for `isOnce` requests, so that a backlog
+ * of other requests cannot keep the client from resubscribing.
+ */
 const REQUESTS_MAX = 10_000;
 
 interface Pending {
@@ -82,8 +85,8 @@ export class Requests {
       };
       this.#pending.set(number, pending);
       if (signal?.aborted === true) abort();
-      else if (this.#pending.size > REQUESTS_MAX) {
-        settle(failure("backpressure", `${REQUESTS_MAX} requests are waiting`));
+      else if (this.#pending.size > REQUESTS_MAX * (isOnce ? 2 : 1)) {
+        settle(failure("backpressure", `${this.#pending.size - 1} requests are waiting`));
       } else if (!post(pending.send)) {
         settle(
           isOnce

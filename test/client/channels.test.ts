@@ -234,3 +234,20 @@ test("members() does not apply presence events from before a reconnect to the li
   expect(await members).toEqual([ann]);
   client.close();
 });
+
+test("a client resubscribes and unsubscribes even if it has reached its limit of pending requests", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ clock, reconnect: true });
+  await clock.advance(1);
+  const room = client.channel("news");
+  await Promise.all([room.subscribe(), accept(() => node.sockets[0])]);
+  node.sockets[0]?.lose(1006);
+  for (let count = 0; count < 10_000; count++) void codeOf(room.publish("x"));
+  expect(await codeOf(room.publish("x"))).toBe("backpressure");
+  await clock.advance(1_000);
+  expect(subscriptions(node.sockets[1])).toHaveLength(1);
+  void room.unsubscribe();
+  expect(node.sockets[1]?.frames.at(-1)).toMatchObject({ topic: TOPIC.unsubscribe });
+  client.close();
+});
