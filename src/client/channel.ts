@@ -69,6 +69,8 @@ export class Channel implements ClientChannel {
   readonly #events: Emitter<Events>;
   /** Set while the application wants to be subscribed. */
   #wanted: Wanted | undefined;
+  /** Has one entry for each `join` or `leave` listener of the application. */
+  readonly #presenceListeners = new Set<Unsubscribe>();
   #wantsPresence = false;
   #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
@@ -94,6 +96,7 @@ export class Channel implements ClientChannel {
       // instead.
       promise.catch(() => {});
       this.#wanted = Object.assign(settle, { promise });
+      this.#wantsPresence = this.#presenceListeners.size > 0;
       void this.#enter();
     }
     return this.#wanted.promise;
@@ -138,13 +141,18 @@ export class Channel implements ClientChannel {
 
   on(event: keyof Events, listener: (...args: never[]) => void): Unsubscribe {
     const call = listener as (...args: unknown[]) => void;
-    if ((event === "join" || event === "leave") && !this.#wantsPresence) {
+    if (event === "message") return this.#events.on(event, ({ data, info }) => call(data, info));
+    const stop = this.#events.on(event, call);
+    if (event !== "join" && event !== "leave") return stop;
+    this.#presenceListeners.add(stop);
+    if (!this.#wantsPresence) {
       this.#wantsPresence = true;
-      if (this.#wanted !== undefined) void this.#enter(false);
+      void this.#enter(false);
     }
-    return event === "message"
-      ? this.#events.on(event, ({ data, info }) => call(data, info))
-      : this.#events.on(event, call);
+    return () => {
+      this.#presenceListeners.delete(stop);
+      stop();
+    };
   }
 
   /** Must be called for each new connection. */

@@ -255,6 +255,9 @@ export interface ClientChannel {
   /**
    * Called when a member joins or leaves. A user with several connections joins only once, and leaves only
    * after the last of them has gone.
+   *
+   * These events need `subscribe()`, even if a server has added the client to the channel. With such a
+   * listener, the subscription is refused unless the channel has `presence` and `authorize` allows that action.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**

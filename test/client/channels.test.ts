@@ -251,3 +251,16 @@ test("a client resubscribes and unsubscribes even if it has reached its limit of
   expect(node.sockets[1]?.frames.at(-1)).toMatchObject({ topic: TOPIC.unsubscribe });
   client.close();
 });
+
+test("a client that was refused presence can subscribe after it has removed its `join` listener", async () => {
+  const { client, socket } = await connected();
+  const room = client.channel("news");
+  const stop = room.on("join", () => {});
+  const subscribed = codeOf(room.subscribe());
+  socket.say(encodeReply(1, new FlotillaError("unauthorized", "no presence")));
+  expect(await subscribed).toBe("unauthorized");
+  stop();
+  void room.subscribe();
+  client.close();
+  expect(subscriptions(socket).map(({ data }) => JSON.parse(String(data)).presence)).toEqual([true, false]);
+});
