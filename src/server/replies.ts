@@ -1,6 +1,7 @@
 import { encodeReply, type RequestFrame } from "../client_protocol.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 
 /** How long a reply is remembered, in milliseconds. */
@@ -16,6 +17,7 @@ const OVERHEAD_BYTES = 512;
 const TRAVEL_MS = 1_000;
 
 interface Remembered {
+  readonly id: string;
   readonly at: number;
   /** Resolves with the frame that contains the reply. Never rejects. */
   readonly frame: Promise<Bytes>;
@@ -28,8 +30,9 @@ interface Remembered {
  */
 export class Replies {
   readonly #clock: Pick<Clock, "now">;
-  /** The remembered replies, oldest first. */
   readonly #replies = new Map<string, Remembered>();
+  /** The same replies, oldest first. Finding the first entry of a Map is slow after many deletions. */
+  readonly #byAge = new Deque<Remembered>();
   #bytes = 0;
   /** If a request arrived after this time, its reply is still in `#replies`. */
   #completeSince: number;
@@ -60,8 +63,9 @@ export class Replies {
       );
     }
     const frame = answer().then((data) => encodeReply(number, data));
-    const remembered = { at: now, frame, bytes: OVERHEAD_BYTES };
+    const remembered = { id, at: now, frame, bytes: OVERHEAD_BYTES };
     this.#replies.set(id, remembered);
+    this.#byAge.pushBack(remembered);
     this.#bytes += OVERHEAD_BYTES;
     void frame.then(({ byteLength }) => {
       if (this.#replies.get(id) !== remembered) return;
@@ -75,8 +79,10 @@ export class Replies {
 
   #forgetOld(): void {
     const oldest = this.#clock.now() - REMEMBER_MS;
-    for (const [id, { at, bytes }] of this.#replies) {
+    for (let first = this.#byAge.front(); first !== undefined; first = this.#byAge.front()) {
+      const { id, at, bytes } = first;
       if (at > oldest && this.#bytes <= REMEMBERED_BYTES_MAX) return;
+      this.#byAge.popFront();
       this.#replies.delete(id);
       this.#bytes -= bytes;
       this.#completeSince = at;
