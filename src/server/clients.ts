@@ -4,6 +4,7 @@ import {
   encodeLong,
   encodeMessage,
   encodePong,
+  encodeReply,
   KIND,
   LONG_BYTES,
   replyOf,
@@ -370,7 +371,10 @@ class Client implements ConnectionSink {
   }
 
   #request(request: RequestFrame): Promise<void> {
-    const frame = this.#replies.to(request, () => this.#answer(request));
+    // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
+    const frame = request.topic === TOPIC.members
+      ? this.#answer(request).then((data) => encodeReply(request.number, data))
+      : this.#replies.to(request, () => this.#answer(request));
     return this.#cluster.serving.reply(this.#connectionId, this, frame);
   }
 

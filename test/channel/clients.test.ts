@@ -135,6 +135,23 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
+  test("a pending members() resolves if the client reconnects to the same node", async () => {
+    await using ann = await sdk(a, "user=returning");
+    const { connectionId } = ann;
+    let allow: ((isAllowed: boolean) => void) | undefined;
+    decide = () => new Promise((resolve) => void (allow = resolve));
+    const members = codeOf(ann.channel("room:empty").members());
+    await until("the call of authorize", () => allow !== undefined);
+    decide = () => true;
+    ann.reconnect();
+    await until("the old connection to close", async () => {
+      const connections = await a.cluster.user("returning").connections();
+      return connections.every((each) => each.connectionId !== connectionId);
+    });
+    allow?.(true);
+    expect(await members).toBe("resolved");
+  });
+
   test("authorize gets the client's identity, decides what the client may do in a channel, and is not asked again about a right that it has granted", async () => {
     const ann = await sdk(a, "user=ann");
     accesses.length = 0;

@@ -1,4 +1,4 @@
-/** Answers a burst of 100 `members()` with 1 MB each, and prints how many replies stay cached. Needs `gc()`. */
+/** Answers a burst of 100 requests with 1 MB each, and prints how many replies stay cached. Needs `gc()`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -10,7 +10,14 @@ declare function gc(): void;
 export const cache: Replies = new Replies(systemClock);
 const sender = new Uint8Array(12);
 const replies = await Promise.all(Array.from({ length: 100 }, async (_, number) => {
-  const request: RequestFrame = { kind: "request", number, ageMs: 0, sender, topic: TOPIC.members, data: "" };
+  const request: RequestFrame = {
+    kind: "request",
+    number,
+    ageMs: 0,
+    sender,
+    topic: TOPIC.application,
+    data: "",
+  };
   return new WeakRef(await cache.to(request, () => Promise.resolve(new Uint8Array(1_000_000))));
 }));
 // A WeakRef keeps its target until the end of the turn.
