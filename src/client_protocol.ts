@@ -126,7 +126,10 @@ const LONG_FRAME_BYTES = 5;
 const PUBLICATION_HEADER_BYTES = 20;
 const REQUEST_HEADER_BYTES = 23;
 const REPLY_HEADER_BYTES = 6;
-/** The longest reply that a slow client gets unchanged. Refusals must fit, because the SDK acts on their code. */
+/**
+ * If a client's outbox is full, replies longer than this are replaced with a `too-large` error. Error replies
+ * such as `unauthorized` must fit within this size, because the SDK needs their original error code.
+ */
 const SHORT_REPLY_BYTES_MAX = 512;
 const FORMAT = { bytes: 0, text: 1, error: 2 } as const;
 
@@ -291,7 +294,7 @@ export function encodeReply(number: number, data: string | Uint8Array | Flotilla
   return frame;
 }
 
-/** Returns an error frame to send to a slow client in place of a long `reply`. Returns a short reply unchanged. */
+/** Returns `reply` if it is short, and otherwise a `too-large` error. Used when a client's outbox is full. */
 export function withoutData(reply: Bytes): Bytes {
   if (reply.byteLength <= SHORT_REPLY_BYTES_MAX) return reply;
   const why = "the request was handled, but the reply is too long while so much data waits for this client";
@@ -313,7 +316,7 @@ export async function replyOf(
   }
   try {
     const returned = handler();
-    // Bytes are copied without an `await`, because the handler may reuse its array for the next request.
+    // Copies a returned array before any `await`, because the handler may reuse it for the next request.
     const reply = returned instanceof Uint8Array ? returned : await returned ?? "";
     if (reply instanceof Uint8Array) return new Uint8Array(reply);
     if (typeof reply === "string") return reply;

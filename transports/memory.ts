@@ -148,7 +148,7 @@ export class MemoryHub {
     else this.#eachPair((first, second) => this.#announce(first, second));
   }
 
-  /** Sends the packets that a wire has held back, unless the wire is still blocked. */
+  /** If `wire` is no longer blocked, sends the packets that were queued on it. */
   #resume(wire: Wire): void {
     if (this.#blocked(wire)) return;
     for (const packet of wire.release()) this.#carry(wire, packet);

@@ -4,7 +4,7 @@ import type { Member } from "./contract.ts";
 
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
-  /** While the person has no connection: the connection that was in the channel last. */
+  /** If the person has no connection left, this describes the last connection that left the channel. */
   member: Member;
   connections: number;
   /** The end of the grace period for reconnecting, in `Clock.now()` milliseconds. */

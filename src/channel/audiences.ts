@@ -22,8 +22,8 @@ import { Presence } from "./presence.ts";
 import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
 /**
- * A one-byte frame on `MEMBERS_PORT`. It says that the sender had already joined the cluster when the session
- * began. The frames of the replicated table begin with lower bytes.
+ * A one-byte frame that tells a peer: "I had already joined the cluster when our session began." It shares
+ * `MEMBERS_PORT` with replication frames, whose first byte is always lower.
  */
 const ALREADY_JOINED = 255;
 
@@ -62,11 +62,14 @@ export class Audiences {
   readonly #memberReplication: Replication;
   /** The sessions that began after this node had joined the cluster. */
   readonly #lateSessions = new WeakSet<Session>();
-  /** By nodeId: the incarnation of each peer that has timed out. Such a peer may still be publishing. */
+  /**
+   * Maps the nodeId of each peer that has timed out to its incarnation (the id of its process). The peer may
+   * still be running, and publishing messages that this node misses.
+   */
   readonly #unreachable = new Map<string, string>();
   /**
-   * Called when this node connects to a peer whose publications it may have missed. Either both nodes had
-   * already joined the cluster, or the peer was unreachable before it restarted.
+   * Called when this node connects to a peer whose publications it may have missed. There are two cases: both
+   * nodes were already in the cluster before they connected, or the peer timed out and has restarted since.
    */
   onReunion: () => void = () => {};
   #lastNumber = 0;
@@ -252,7 +255,7 @@ export class Audiences {
     await members;
   }
 
-  /** Whether this node has just started, and is still receiving the members that a peer already had. */
+  /** Whether this node is still starting and has not yet received all channel members from `nodeId`. */
   #isLearning(nodeId: string): boolean {
     return !this.#hasJoined &&
       [...this.#memberReplication.receivers()].some(({ owner, synced }) =>

@@ -38,7 +38,7 @@ import {
 
 /** The maximum number of members per page of a reply. */
 const PAGE_MEMBERS = 1_000;
-/** After encoding member lists with this many characters for clients, the node yields to the event loop. */
+/** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
 
 const channelAudience = (name: string): string => `c${name}`;
@@ -93,9 +93,12 @@ export class Channels {
   readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
   /** The full outboxes that dropped a notification. Each gets a `missed` frame as soon as it has room. */
   readonly #lagging = new Set<Outbox>();
-  /** By channel: the query for members that is in flight, and the query that follows it. */
+  /** For each channel, the member query in flight and the one queued behind it. */
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
-  /** Resolves when the next member list may be encoded, with the characters encoded since the last pause. */
+  /**
+   * Resolves when the next member list may be encoded. Its value is the number of characters encoded since
+   * the node last yielded to the event loop.
+   */
   #encoding = Promise.resolve(0);
 
   /** Registers services with `links`, so it must run before `links` is started. */
@@ -243,9 +246,9 @@ export class Channels {
   }
 
   /**
-   * Like `members`, but resolves with JSON text for a client. If all clients of a large room ask at once, the
-   * replies add up to gigabytes, so they are encoded over many turns of the event loop. `checkWanted` is called
-   * before the encoding, and throws if the client has gone.
+   * Like `members`, but resolves with JSON text for a client. If all clients of a large channel ask at once,
+   * the replies can add up to gigabytes, so the encoding is spread over many turns of the event loop.
+   * `checkWanted` runs just before this reply is encoded, and must throw if the client has disconnected.
    */
   async membersJson(name: string, checkWanted: () => void): Promise<string> {
     checkChannelName(name);
@@ -267,8 +270,9 @@ export class Channels {
   }
 
   /**
-   * Runs one query per channel at a time. If all clients of a room had their own queries, the replies would
-   * overflow the peers' queues. Callers share the next query, because the one in flight may be stale.
+   * Queries the nodes for a channel's members. Only one query per channel runs at a time, because the replies
+   * to one query per client could overflow the peers' send queues. If a query is already in flight, its
+   * result may miss recent changes, so new callers wait and share the next query.
    */
   #sharedListing(name: string): Promise<Member[]> {
     const listing = this.#listings.get(name);
@@ -279,9 +283,9 @@ export class Channels {
   }
 
   /**
-   * Returns the first `limit` channels in the order of their names, each with its number of members. Skips
-   * channels that have had no subscriber or listener for a second. Each returned name begins with `prefix` and
-   * sorts after `after`.
+   * Returns the first `limit` channels in the order of their names, each with its number of members. Each
+   * returned name begins with `prefix` and sorts after `after`. A channel stays in the list for one second
+   * after its last subscriber or listener has gone.
    */
   async list(
     { prefix = "", after = "", limit }: { prefix?: string; after?: string; limit: number },

@@ -79,9 +79,9 @@ export interface Channel {
    * the connection, `backpressure` if it is in too many channels, `invalid-option`, `too-large`, `node-lost`
    * or `timeout`.
    *
-   * A connection has only one subscription per channel, and the client can end it with `unsubscribe()`. If the
-   * client also subscribes by itself or through its identity, a refusal by `authorize` ends the subscription,
-   * too.
+   * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
+   * The client may also subscribe to the same channel, with `subscribe()` or through the `channels` of its
+   * identity. If `authorize` then denies it the channel, that undoes `add()` too.
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
@@ -116,8 +116,8 @@ export interface Channel {
 }
 
 /**
- * All connections of one user, on all nodes. A connection that has just opened on another node is included once
- * this node has learned of it, usually within milliseconds.
+ * All connections of one user, on all nodes. When a connection opens on another node, it is included after a
+ * short delay, usually a few milliseconds.
  */
 export interface User {
   readonly userId: string;

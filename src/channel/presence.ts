@@ -50,7 +50,7 @@ export class Presence {
    */
   #lastHandle = 0;
 
-  /** No `join` is emitted for the members on a node while `isLearning` returns true for that node. */
+  /** While `isLearning(nodeId)` returns true, the members on that node cause no `join` events. */
   constructor(claims: Claims, clock: Clock, isLearning: (nodeId: string) => boolean) {
     this.#claims = claims;
     this.#clock = clock;

@@ -225,7 +225,8 @@ export class Channel implements ClientChannel {
 
   #removed(error: FlotillaError): void {
     this.#end(error);
-    // An ended client refuses subscriptions at once, so a listener that subscribes again would loop for ever.
+    // Once the client has closed for good, every `subscribe()` fails at once. A `removed` listener that
+    // resubscribes would then loop for ever.
     if (!this.#hasClientEnded) this.#events.emit("removed", error);
   }
 

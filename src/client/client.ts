@@ -154,7 +154,7 @@ export class Client implements FlotillaClient {
 
   close(code: number = CLOSE.normal, reason = ""): void {
     if (this.#ended) return;
-    // The `close` event always comes later, so that it is the last event even if a listener calls `close()`.
+    // Emits `close` asynchronously, so that it is the last event even if a listener has called this method.
     if (this.#connection === undefined) queueMicrotask(() => this.#end({ code, reason }));
     else this.#connection.close(code, reason);
     this.#stop();

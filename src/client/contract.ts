@@ -256,8 +256,9 @@ export interface ClientChannel {
    * Called when a member joins or leaves. A user with several connections joins only once, and leaves only
    * after the last of them has gone.
    *
-   * These events need `subscribe()`, even if a server has added the client to the channel. With such a
-   * listener, the subscription is refused unless the channel has `presence` and `authorize` allows that action.
+   * To get these events, call `subscribe()`, even if a server has added the client to the channel. While a
+   * `join` or `leave` listener is registered, subscribing has two more requirements: the channel must have
+   * the option `presence`, and `authorize` must allow the action `presence`.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**

@@ -7,8 +7,8 @@ import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
 /**
- * The maximum number of pending requests. The limit is twice as high for `isOnce` requests, so that a backlog
- * of other requests cannot keep the client from resubscribing.
+ * The maximum number of pending requests. Requests that are tied to one connection (`isOnce`), such as
+ * subscribe requests, have twice this limit, so that a backlog cannot keep the client from resubscribing.
  */
 const REQUESTS_MAX = 10_000;
 

@@ -209,9 +209,9 @@ export interface ClusterOptions {
    */
   readonly bootstrapExpect?: number | undefined;
   /**
-   * Without a leader, a node waits for a random time before it starts an election. This option is the
-   * shortest possible wait, in milliseconds. The longest is twice as long, or three times if exactly two
-   * nodes can lead. Default 500.
+   * Without a leader, a node waits for a random time before it starts an election. This option is the minimum
+   * wait, in milliseconds. The maximum is twice the minimum. If exactly two nodes can become leader, it is
+   * three times the minimum. Default 500.
    */
   readonly electionTimeoutMs?: number | undefined;
   /**

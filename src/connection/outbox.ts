@@ -258,7 +258,8 @@ export class Outbox implements Consumer {
     if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst();
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
-    // After `finish()`, nothing may wait in the queue, because `close()` would not send it.
+    // After `finish()`, writes to the socket even if its buffer is full: `close()` would drop a queued
+    // message.
     if ((room || this.departing) && this.#queue.size === 0) return this.#hand(entry);
     entry.expiresAt = this.#clock.now() + remainingMs;
     this.#makeQueues();
@@ -306,7 +307,7 @@ export class Outbox implements Consumer {
     this.whenReplyFits(listener);
   }
 
-  /** Like `whenWritable()`, but also waits for room if it is called after `finish()`. */
+  /** Like `whenWritable()`, but works after `finish()` too, when only replies can still be sent. */
   whenReplyFits(listener: () => void): void {
     if (!this.#takesReplies) return listener();
     (this.#writableListeners ??= []).push(listener);

@@ -69,8 +69,8 @@ export class LaneReceiver {
       );
     }
     if (first && last) {
-      // Copies a frame that is a small part of its packet. Otherwise, a message queued for a slow client would
-      // keep the whole packet in memory.
+      // `payload` is a view of the packet's buffer. Copies a small payload, so that it does not keep the
+      // whole buffer in memory while it is queued for a slow client.
       const isSmallPart = payload.byteLength * 2 < payload.buffer.byteLength;
       this.#deliver(port, isSmallPart ? new Uint8Array(payload) : payload);
       return;

@@ -26,7 +26,7 @@ export class QueueLimit {
     this.#shortestRttMs = Math.min(this.#shortestRttMs, rttMs);
     const rttMsMax = this.#shortestRttMs + WAIT_MS_MAX;
     // How many bytes the path can deliver within `rttMsMax` at the measured throughput. A coarse clock can
-    // measure a round trip of 0 ms, which counts as 1 ms.
+    // measure a round trip of 0 ms, so `|| 1` prevents a division by zero.
     const bytes = inFlightBytes * rttMsMax / (rttMs || 1);
     // Lowers the limit only if the round trip exceeded `rttMsMax`. With a shorter round trip, low throughput
     // may just mean that there was little to send.

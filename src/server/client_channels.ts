@@ -18,9 +18,12 @@ interface Wish {
   presence: boolean;
   /** How many times the client has asked to subscribe. */
   requests: number;
-  /** The latest `info` that was granted. A renewal may change it while an older request is pending. */
+  /**
+   * The member `info` from the latest permission check. The client may renew its credentials while a
+   * subscribe request is pending, and that request must then use the new `info`.
+   */
   info?: unknown;
-  /** Whether an `info` was granted when the subscription was last updated. */
+  /** Whether `info` was defined when the subscription was last updated. */
   hadInfo: boolean;
 }
 
@@ -158,7 +161,8 @@ export class ClientChannels {
     if (presence) await this.#rights.check("presence", channel);
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;
-    // Null clears the info of older credentials. Undefined keeps an info that the application set with `add()`.
+    // If the previous credentials had an `info` and the current ones have none, passes null to clear it. If
+    // neither has one, passes undefined, which keeps any `info` that the application set with `add()`.
     const { info = wish.hadInfo ? null : undefined } = wish;
     wish.hadInfo = wish.info !== undefined;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
@@ -197,7 +201,8 @@ export class ClientChannels {
     try {
       await this.#enter(channel, wish);
     } catch (thrown) {
-      // The checked subscription may have ended, and the application may have added the client since.
+      // If the subscription ended during the check, ignores the error. Revoking now could end a newer
+      // subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
       if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
       const isInfoInvalid = hasCode(thrown, "too-large") || hasCode(thrown, "invalid-option");

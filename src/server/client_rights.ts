@@ -89,7 +89,8 @@ export class ClientRights {
         // while `authorize` hangs, just by renewing its credentials repeatedly.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
-      // If renewals come faster than `authorize` answers, every answer is stale.
+      // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
+      // a deadline, this loop would never end.
       if (this.#serving.clock.now() > deadline) {
         throw this.#failure(
           action,
@@ -129,7 +130,7 @@ export class ClientRights {
     throw refuse("you may not do this");
   }
 
-  /** Logs why `authorize` has not decided, and returns the error for the client. */
+  /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */
   #failure(action: Action, name: string, thrown: unknown): FlotillaError {
     this.#serving.logger.error("refused a client: authorize failed", {
       connectionId: this.#connectionId,

@@ -122,7 +122,8 @@ export class Expiry implements SocketEvents {
     const number = ++this.#lastReceived;
     const admission = await identify?.(new Request(renewed.href, { headers }));
     if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;
-    // The new credentials must be for the same client. Anonymous ones must not extend a signed-in connection.
+    // The new credentials must have the same connectionId and userId. Otherwise, a signed-in client could
+    // keep its connection open by renewing with anonymous credentials.
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
     this.#lastAccepted = number;

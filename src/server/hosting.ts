@@ -43,10 +43,10 @@ interface Host {
   upgrade(wanted: WantedUpgrade, sockets: OpenSockets, settings: ClientSettings): Response | undefined;
 }
 
-/** The number of open attachments of each cluster. See `attach()`. */
+/** For each cluster, how many of the handles that `attach()` returned are still open. */
 const attachments = new WeakMap<ServedCluster, number>();
 
-/** Records that an attachment of `cluster` was opened (1) or closed (-1). */
+/** Must be called with 1 when `cluster` is attached to an HTTP server, and with -1 when it is detached. */
 export function countAttachment(cluster: ServedCluster, change: 1 | -1): void {
   attachments.set(cluster, (attachments.get(cluster) ?? 0) + change);
 }

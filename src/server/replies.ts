@@ -67,7 +67,8 @@ export class Replies {
       if (this.#replies.get(id) !== remembered) return;
       remembered.bytes += byteLength;
       this.#bytes += byteLength;
-      // A burst of short requests can produce gigabytes of replies before the next request arrives.
+      // Enforces the cache's size limit now. By the time the next request arrives, a burst of earlier
+      // requests could have added gigabytes of replies.
       this.#forgetOld();
     });
     return frame;

@@ -22,8 +22,9 @@ export interface SocketIoNamespace {
 }
 
 /**
- * Rooms as they travel between servers. Each name is wrapped, because JSON turns `undefined` in an array into
- * `null`. Otherwise, `io.to(socketIds[absentUser])` would reach clients that have asked to join the room `null`.
+ * Room names as they are sent between servers. Each name is wrapped in an object, because JSON turns
+ * `undefined` in an array into `null`. Otherwise, an accidental `io.to(undefined)` would reach the clients in
+ * the room `null`.
  */
 type Rooms = readonly { readonly name: string }[];
 
@@ -52,7 +53,7 @@ export type Message =
   /** The receiver answers with `true`. */
   | { readonly type: "count" };
 
-/** A server's acknowledgement of an event. `value` is the listener's value after `encodeValue()`. */
+/** A server's acknowledgement of an event. `value` is the listener's answer, encoded by `encodeValue()`. */
 type ServerAnswer = { readonly isMissing: true } | { readonly isMissing: false; readonly value: Bytes };
 
 /** The application's view of a socket on another server. */
@@ -198,8 +199,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   /**
-   * The adapter of the main namespace, which closes only with the server. It holds the waits that must outlast
-   * a dynamic namespace, because Socket.IO may close one as soon as its last local socket has left.
+   * The adapter of the main namespace, which stays open until the server closes. Pending acknowledgements are
+   * tracked there, because Socket.IO may close a dynamic namespace as soon as its last local socket has left.
    */
   get #main(): ClusterAdapter {
     const main: unknown = this.nsp.server.sockets.adapter;

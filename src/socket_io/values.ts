@@ -6,15 +6,15 @@ type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
 
 /**
- * One step of a depth-first walk to all binary values. `key` is a key of the object that the walk last entered
- * at `depth`. With `index`, the attachment with that index belongs there. Without it, the walk enters the
- * object under the key.
+ * One step of the depth-first walk in which `decodeValue()` puts the binary values back. Let `parent` be the
+ * current object at `depth`. A step with an `index` sets `parent[key]` to the attachment with that index. A
+ * step without one descends into `parent[key]`.
  */
 type Step = readonly [depth: number, key: Key, index?: number];
 
 /**
- * The binary parts of a value. Attachments and the keys that lead to them are not repeated, because a client
- * can refer to one attachment thousands of times. A packet of 1 MB would otherwise grow to gigabytes.
+ * The binary parts of a value, and their positions in it. A client can refer to one attachment thousands of
+ * times. If each reference repeated the attachment or its full path, a 1 MB packet could grow to gigabytes.
  */
 interface Attachments {
   readonly indexes: Map<Binary, number>;

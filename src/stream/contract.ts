@@ -53,8 +53,8 @@ export interface StreamResult {
   readonly outcome: Outcome;
   /**
    * How many bytes have arrived. If the caller has given up or the client's node was lost, this is only the
-   * last progress that the client's node has reported. For a stream that is delivered as one message, the client
-   * may then have received none of these bytes.
+   * last progress that the client's node has reported. With `delivery: "message"`, that progress counts the
+   * bytes buffered on the node, so the client may have received none of them.
    */
   readonly bytes: number;
   readonly chunks: number;

@@ -137,7 +137,7 @@ describe("a client", () => {
   });
 
   test.each(["on", "off"])(
-    "if all clients of a room call members() at once, each turn of the event loop answers only a few (presence: %s)",
+    "if all clients of a room call members() at once, the node answers only a few per turn of the event loop (presence: %s)",
     async (presence) => {
       const sim = new SimCluster(3);
       const node = await sim.node("a", { channels: { room: { presence: presence === "on" } } });

@@ -119,7 +119,7 @@ describe("channels", () => {
     expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
   });
 
-  test("a short publication for a slow subscriber does not keep the rest of its link packet in memory", async () => {
+  test("a short publication that is queued for a slow subscriber does not keep the whole node-to-node packet in memory", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const bob = b.connectSdk("bob", 1);
@@ -131,7 +131,7 @@ describe("channels", () => {
     expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
   });
 
-  test("a short direct message for a slow client does not keep the rest of its link packet in memory", async () => {
+  test("a short direct message that is queued for a slow client does not keep the whole node-to-node packet in memory", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const bob = b.connect("bob", 1);
@@ -457,7 +457,7 @@ describe("members", () => {
     expect(events).toEqual(["join ann", "leave ann"]);
   });
 
-  test("while a user may still reconnect, members() lists the connection that was lost, not one that was removed", async () => {
+  test("if one connection of a user is removed and the other is then lost, members() lists the lost one during leaveDelayMs", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -589,7 +589,7 @@ describe("members", () => {
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
   });
 
-  test("if a `join` listener closes the connection, the node does not go on watching the channel for it", async () => {
+  test("if a `join` listener closes the joining connection, the node stops tracking joins and leaves for that client", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -597,7 +597,7 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
-    // Only a node that watches the channel lists disconnected members.
+    // If the node still tracked joins and leaves, it would list `eve` until `leaveDelayMs` had passed.
     expect(await room.members()).toEqual([]);
   });
 
@@ -794,7 +794,7 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
-  test("SDK clients learn that they may have missed publications if a node started during a partition, but not after a normal start", async () => {
+  test("if a node starts during a partition, SDK clients are later warned of missed publications; a normal start causes no warning", async () => {
     await using it = await world();
     const { sim, a } = it;
     const alice = a.connectSdk("alice");
@@ -814,7 +814,7 @@ describe("a node that does not answer", () => {
     expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
   });
 
-  test("SDK clients learn that they may have missed publications if an unreachable node is restarted, but not after a normal restart", async () => {
+  test("if an unreachable node restarts, SDK clients are warned of missed publications; a normal restart causes no warning", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const alice = a.connectSdk("alice");

@@ -61,7 +61,7 @@ async function world(
   };
 }
 
-/** Lets the credentials of `alice` expire in a second. `authenticate` checks her new credentials. */
+/** Makes the credentials of `alice` expire in one second. `authenticate` is called when she renews them. */
 function expiryOf({ node, sink, channels }: World, authenticate: () => Identity | Promise<Identity>): Expiry {
   const { serving } = node.cluster;
   return new Expiry(NO_EVENTS, Object.assign(sink, { terminate: () => {} }), {
@@ -326,7 +326,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("a client cannot keep its connectionId beyond the expiry by renewing as an anonymous visitor", async () => {
+  test("if a signed-in client renews with anonymous credentials, it is still disconnected when its old credentials expire", async () => {
     await using it = await world(() => true);
     const expiry = expiryOf(it, () => ({}));
     await it.sim.clock.advance(600);
@@ -335,7 +335,7 @@ describe("new credentials", () => {
     expect(it.sink.closedWith?.code).toBe(4001);
   });
 
-  test("older credentials do not replace newer ones if authenticate accepts them later", async () => {
+  test("if authenticate accepts two renewals out of order, the newer credentials stay in effect", async () => {
     await using it = await world(() => false);
     const old = Promise.withResolvers<Identity>();
     const answers = [old.promise];
@@ -349,7 +349,7 @@ describe("new credentials", () => {
     expect([await it.members("old"), await it.members("new")]).toEqual([[], ["alice"]]);
   });
 
-  test("a member keeps the info of its new credentials when an older request to subscribe finishes later", async () => {
+  test("if credentials are renewed while a subscribe request is pending, the member keeps the `info` of the new credentials", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
     await using it = await world(() => answers.shift() ?? true, {
@@ -363,7 +363,7 @@ describe("new credentials", () => {
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
   });
 
-  test("a late refusal for a channel that the client has left does not undo a later add()", async () => {
+  test("if a client unsubscribes and add() subscribes it again, a late refusal of the old subscription does not end the new one", async () => {
     const late = Promise.withResolvers<boolean>();
     const answers = [true];
     await using it = await world(() => answers.shift() ?? late.promise);
@@ -376,7 +376,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("new credentials without info clear the info of the old ones, but not that of a later add()", async () => {
+  test("new credentials without `info` clear a member's `info` if it came from the old credentials, but not if add() set it", async () => {
     await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
     const room = it.node.cluster.channel("room:1");
     await it.sim.settle(it.channels.subscribe("room:1"));
@@ -388,7 +388,7 @@ describe("new credentials", () => {
   });
 
   test.each<[string, unknown]>([["too long", "i".repeat(1_024)], ["not JSON", 1n]])(
-    "a member is removed if the info for its new credentials is %s",
+    "if the `info` granted for renewed credentials is %s, the client is removed from the channel",
     async (_, info) => {
       await using it = await world(() => ({ info }), { channels: { news: { info: "admin" } } });
       await it.sim.settle(it.channels.subscribe("news"));

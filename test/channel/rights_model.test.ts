@@ -1,7 +1,8 @@
 /**
- * Runs an SDK client against a simulated node with random schedules. The client uses channels, renews its
- * credentials and loses its connection, while the application adds and removes it. `authenticate` and
- * `authorize` answer out of order, throw or hang. `World.#check` lists what must hold afterwards.
+ * Runs random sequences of actions with an SDK client and a simulated node. The client uses channels, renews
+ * its credentials and loses its connection, while the application adds the client to channels and removes it.
+ * `authenticate` and `authorize` may answer out of order, throw or hang. `World.#check` checks the final
+ * state.
  */
 import { expect, test } from "bun:test";
 import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
@@ -30,7 +31,7 @@ const NAMES = ["x", "y"];
 const TOO_LONG = { info: "i".repeat(1_024) };
 const REMOTE = { address: "127.0.0.1", port: 1, loopback: true };
 
-/** Credentials, with the answers of `authorize` for them. The keys of `answers` look like `publish x`. */
+/** Credentials. `answers` holds what `authorize` returns for them, keyed by `<action> <channel>`. */
 interface Token extends Identity {
   readonly number: number;
   readonly answers: Record<string, boolean | { info: string }>;
@@ -41,9 +42,12 @@ interface Connection {
   /** The newest credentials that `authenticate` has accepted. */
   token: Token;
   renewedAt?: number;
-  /** The channels that `token` lists, without those from which the connection was removed since. */
+  /** A copy of `token.channels`. When the application calls `remove()`, that channel is deleted here. */
   listed: Record<string, { readonly info?: unknown }>;
-  /** Per channel, the reasons to subscribe that the connection has had since it last left or was removed. */
+  /**
+   * For each channel, why the connection may be subscribed: the client asked, its token listed the channel,
+   * or the application called `add()`. Cleared by `unsubscribe()` and `remove()`.
+   */
   readonly reasons: Map<string, Set<"asked" | "listed" | "added">>;
   unanswered: number;
 }
@@ -56,17 +60,22 @@ class World {
   readonly #random: Random;
   readonly #replies: Replies;
   readonly #tokens: Token[] = [];
-  /** The channels to which the SDK believes it is subscribed, and those whose members it watches. */
+  /**
+   * `#wanted` holds the channels that the SDK considers subscribed, `#watched` those with a `join` listener.
+   */
   readonly #wanted = new Set<string>();
   readonly #watched = new Set<string>();
   /** The channels in which the SDK has seen `bob` join. */
   readonly #sawBob = new Set<string>();
-  /** The connection on which each publication arrived first. The SDK repeats it after a reconnect. */
+  /** The connection on which each publication first arrived. The SDK may resend one after a reconnect. */
   readonly #publishers = new Map<unknown, Connection>();
   #connection: Connection | undefined;
   #disconnect = (): void => {};
   #pendingCalls = 0;
-  /** Credentials issued from this time on do not expire. Endless renewals would repair a wrong state. */
+  /**
+   * Credentials issued from this time on do not expire, so renewals stop. Each renewal rechecks the
+   * subscriptions, which could hide a bug before the test sees it.
+   */
   readonly #lastRenewalAt: number;
   #mayFail = false;
 
@@ -101,7 +110,7 @@ class World {
       });
       this.#node.cluster.channel(name).on("message", (data) => {
         const { token, renewedAt } = this.#publishers.get(data) as Connection;
-        // A renewal in the same instant may have come after the check.
+        // If the token was renewed in this same millisecond, the old token may have authorized the message.
         if (token.answers[`publish ${name}`] || renewedAt === clock.now()) return;
         this.problems.push(`${name}: published without the right`);
       });
@@ -163,10 +172,11 @@ class World {
     const isAdded = reasons.has("added"), isWanted = this.#wanted.has(name), sawBob = this.#sawBob.has(name);
     const problems = {
       "subscribed without the right": member && !right && !isAdded,
-      "subscribed against the SDK's will": member && !isWanted && !isAdded && !reasons.has("listed"),
+      "subscribed on the node, but not in the SDK": member && !isWanted && !isAdded && !reasons.has("listed"),
       "only the SDK believes that it is subscribed": !member && isWanted,
       "add() was undone": !member && isAdded && reasons.size === 1,
-      "a channel of the identity is missing": !member && listed[name] && reasons.has("listed") &&
+      "not subscribed, although the token lists the channel": !member && listed[name] &&
+        reasons.has("listed") &&
         !reasons.has("asked"),
       "the info is stale": member && member.info !== info && !(isAdded && member.info === "added"),
       "sees joins without the right": sawBob && !(member && token.answers[`presence ${name}`]),
@@ -178,7 +188,7 @@ class World {
     }
   }
 
-  /** Issues credentials with random rights, and returns their number. */
+  /** Creates a token with random permissions, and returns its index in `#tokens`. */
   #issue(): number {
     const number = this.#tokens.length;
     const info = { info: `token ${number}` };
@@ -309,19 +319,23 @@ function note(connection: Connection | undefined, name: string, reason: "asked" 
   connection?.reasons.set(name, new Set(connection.reasons.get(name)).add(reason));
 }
 
-test("subscriptions match the latest credentials and the SDK's state after any schedule", async () => {
-  const first = firstSeed(1);
-  const rounds = scale(150, 10_000);
-  for (let seed = first; seed < first + rounds; seed++) {
-    const sim = new SimCluster(seed);
-    const node = await sim.node("a", { channels: { "*": { presence: true, leaveDelayMs: 0 } } });
-    await sim.clock.runUntil(() => node.cluster.ready);
-    const world = new World(sim, node, seed);
-    await world.run();
-    await sim.stop();
-    if (sim.clock.timers > 0) world.problems.push("a timer has leaked");
-    const story = world.problems.length === 0 ? [] : [`seed ${seed}`, ...world.trace];
-    expect([...world.problems, ...story]).toEqual([]);
-  }
-  report("channel rights", { seed: first, rounds });
-}, 600_000);
+test(
+  "after a random sequence of actions, the node's subscriptions match the latest credentials and the SDK's state",
+  async () => {
+    const first = firstSeed(1);
+    const rounds = scale(150, 10_000);
+    for (let seed = first; seed < first + rounds; seed++) {
+      const sim = new SimCluster(seed);
+      const node = await sim.node("a", { channels: { "*": { presence: true, leaveDelayMs: 0 } } });
+      await sim.clock.runUntil(() => node.cluster.ready);
+      const world = new World(sim, node, seed);
+      await world.run();
+      await sim.stop();
+      if (sim.clock.timers > 0) world.problems.push("a timer has leaked");
+      const story = world.problems.length === 0 ? [] : [`seed ${seed}`, ...world.trace];
+      expect([...world.problems, ...story]).toEqual([]);
+    }
+    report("channel rights", { seed: first, rounds });
+  },
+  600_000,
+);

@@ -252,7 +252,7 @@ test("a client resubscribes and unsubscribes even if it has reached its limit of
   client.close();
 });
 
-test("a client that was refused presence can subscribe after it has removed its `join` listener", async () => {
+test("a client without the `presence` permission can subscribe once it has removed its `join` listener", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const stop = room.on("join", () => {});

@@ -247,7 +247,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("a slow SDK client gets an answer to each request after its goodbye, with errors in place of the long replies that exceed its queue", async () => {
+  test("during a shutdown, a slow SDK client gets a reply to every request, but long replies become errors once its queue is full", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a");
     const sink = Object.assign(new FakeSink(node.clock, 1_000), { envelope: encodeMessage });

@@ -1,4 +1,7 @@
-/** Answers a burst of 100 `members()` with 1 MB each, and prints how many replies stay cached. Needs `gc()`. */
+/**
+ * Answers a burst of 100 `members()` requests with 1 MB each, and prints how many replies stay cached. Must
+ * run with `gc()` exposed.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -13,7 +16,7 @@ const replies = await Promise.all(Array.from({ length: 100 }, async (_, number) 
   const request: RequestFrame = { kind: "request", number, ageMs: 0, sender, topic: TOPIC.members, data: "" };
   return new WeakRef(await cache.to(request, () => Promise.resolve(new Uint8Array(1_000_000))));
 }));
-// A WeakRef keeps its target until the end of the turn.
+// A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);
 gc();
 console.log(`${replies.filter((reply) => reply.deref() !== undefined).length} replies`);

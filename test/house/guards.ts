@@ -326,7 +326,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
     instead: "",
     testFile: "test/channel/rights.test.ts",
-    testName: "a client cannot keep its connectionId beyond the expiry by renewing as an anonymous visitor",
+    testName:
+      "if a signed-in client renews with anonymous credentials, it is still disconnected when its old credentials expire",
   },
   {
     harm: "one client blocks a node with requests for the members of a large channel",

@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
 
 // cbor-x handles short and long strings with different code.
-describe.each([0, 20, 61, 62, 63, 64, 300])("CBOR, in a string with %d other characters,", (length) => {
+describe.each([0, 20, 61, 62, 63, 64, 300])("with %d characters of padding in the string, CBOR", (length) => {
   const rest = "x".repeat(length);
   const received = (text: string): unknown => decodeCbor(encodeCbor({ [text]: text }));
 

@@ -147,7 +147,7 @@ test("/readyz answers 503 and suggests attach() if the app's server does not han
   expect(reasons).toEqual([expect.stringContaining("call attach(cluster, server)")]);
 });
 
-test("/readyz answers 200 until the last attachment is closed", async () => {
+test("after several calls of attach(), /readyz answers 200 until all the returned handles are closed", async () => {
   const [first, second] = [attach(cluster, createServer()), attach(cluster, createServer())];
   const statuses: number[] = [];
   for (const attachment of [first, first, second]) {

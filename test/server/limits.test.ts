@@ -337,7 +337,7 @@ if (!("Bun" in globalThis)) {
     client.sendRaw(beginning(20_000));
     await until("it is closed", () => served.closes.length > 0 && client.ended);
     expect(client.closeFrame()?.code).toBe(1008);
-    // The statistics use this code to tell an evicted client from one that has vanished.
+    // The statistics use the close code to distinguish an eviction from a lost connection.
     expect(served.closes).toMatchObject([{ code: 1008 }]);
   });
 

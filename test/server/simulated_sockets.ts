@@ -6,7 +6,7 @@ import { ConnectionLimiter } from "../../src/server/sockets/connection_limiter.t
 import { OpenSockets } from "../../src/server/sockets/open_sockets.ts";
 import type { SimClock } from "../support/sim_clock.ts";
 
-/** Returns an empty `OpenSockets` that has the default limits and runs in virtual time, and its settings. */
+/** Returns an empty `OpenSockets` and its settings, which use the default limits and virtual time. */
 export function simulatedSockets(
   clock: SimClock,
   heartbeatTimeoutMs = 25_000,

@@ -308,7 +308,7 @@ describe("events for other servers", () => {
     expect(await a.io.of("/room-7").serverSideEmitWithAck("end")).toEqual(["ended"]);
   });
 
-  test("an answer that cannot be encoded counts as missing, and its callback does not throw", async () => {
+  test("if a server acknowledges with a value that cannot be encoded, the callback does not throw, and the answer counts as missing", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
     b.io.on("asked", (callback: () => void) => callback());
@@ -336,7 +336,7 @@ describe("events for other servers", () => {
   });
 
   test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
-    // The fraction identifies the adapter's timer: the node rounds its own timer for this request to whole ms.
+    // Only the adapter's timer has the .5 in its delay, because the node rounds its own timer to whole ms.
     const timeoutMs = 54_321.5;
     const open = new Set<Timer>();
     const clock: Clock = {

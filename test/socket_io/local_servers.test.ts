@@ -50,7 +50,7 @@ test("a very large message gets its own batch, so that no other message is lost 
   expect(batches).toEqual([["1"], [long], ["2"]]);
 });
 
-test("the name of a namespace, which a client may choose, counts towards the size of a batch", async () => {
+test("a namespace's name counts towards the size of a batch, because a client can choose a long name", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
   const namespace = "/".padEnd(600_000, "x");

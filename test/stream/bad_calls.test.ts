@@ -148,7 +148,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("the result of an aborted `message` stream counts the bytes that the node has collected, although the client gets none", async () => {
+  test("if a stream with delivery `message` is aborted, its result counts the bytes buffered on the node, although the client gets none", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();

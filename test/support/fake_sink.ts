@@ -31,7 +31,7 @@ export class FakeSink implements ConnectionSink {
     const bytes = typeof data === "string" ? utf8(data).byteLength : data.byteLength;
     this.#buffer.push({ data, left: bytes });
     this.bufferedBytes += bytes;
-    // An empty message has no bytes to wait for.
+    // If the buffer holds only empty messages, delivers them at once.
     if (this.#bytesPerMs === Infinity || this.bufferedBytes === 0) this.#take(Infinity);
     else this.#drain();
     return true;

@@ -82,7 +82,7 @@ export class SimRaftNode {
   readonly keeper: SimKeeper = new SimKeeper();
   /** The warnings and errors that the node has logged in all its runs. */
   readonly complaints: string[] = [];
-  /** The messages that the node has logged at the level `info` in all its runs. */
+  /** The `info` messages that the node has logged, including those from before a restart. */
   readonly notices: string[] = [];
 
   constructor(sim: SimRaft, nodeId: string, options: SimRaftOptions) {

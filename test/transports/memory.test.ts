@@ -198,7 +198,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atC.take()]).toEqual([[], ["seen b"]]);
   });
 
-  test("a lossless hub keeps packets in order when a new partition reunites two nodes", async () => {
+  test("if a new partition puts two separated nodes on the same side, a lossless hub delivers their packets in order", async () => {
     const { clock, hub, a, atB } = await pair({ features: ["lossless"], faults: {} });
     hub.partition([["a"], ["b"]]);
     a.send("b", utf8("first"));

@@ -15,7 +15,7 @@ import type { Records } from "./records.ts";
 const COMMAND_MS_MAX = 2_000;
 const RECONNECT_MS_MIN = 50;
 const RECONNECT_MS_MAX = 2_000;
-/** After a failure was logged, further failures are not logged for this many ms, or until a reconnect. */
+/** The minimum time between two logged failures. The first failure after a reconnect is always logged. */
 const QUIET_MS = 60_000;
 const NAME_BYTES = 16;
 
