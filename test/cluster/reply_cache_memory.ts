@@ -20,7 +20,7 @@ const replies = await Promise.all(Array.from({ length: 100 }, async (_, number) 
   };
   return new WeakRef(await cache.to(request, () => Promise.resolve(new Uint8Array(1_000_000))));
 }));
-// A WeakRef keeps its target until the end of the turn.
+// A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);
 gc();
 console.log(`${replies.filter((reply) => reply.deref() !== undefined).length} replies`);
