@@ -1,4 +1,4 @@
-import type { Bytes } from "../lib/bytes.ts";
+import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { Deque } from "../lib/deque.ts";
@@ -262,6 +262,7 @@ export class Outbox implements Consumer {
     // message.
     if ((room || this.departing) && this.#queue.size === 0) return this.#hand(entry);
     entry.expiresAt = this.#clock.now() + remainingMs;
+    if (typeof data !== "string") entry.data = compactBytes(data);
     this.#makeQueues();
     this.#queue.pushBack(entry);
   }

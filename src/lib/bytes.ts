@@ -46,6 +46,14 @@ export function ownBytes(bytes: Uint8Array<ArrayBuffer>): Bytes {
   return bytes.byteLength === buffer.byteLength ? new Uint8Array(buffer) : new Uint8Array(bytes);
 }
 
+/**
+ * Returns a copy if `bytes` covers less than half of its buffer, and otherwise `bytes` itself. Use it before
+ * queuing received data, because even a short view keeps its whole packet in memory.
+ */
+export function compactBytes(bytes: Bytes): Bytes {
+  return bytes.byteLength * 2 < bytes.buffer.byteLength ? new Uint8Array(bytes) : bytes;
+}
+
 export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

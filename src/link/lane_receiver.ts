@@ -69,10 +69,7 @@ export class LaneReceiver {
       );
     }
     if (first && last) {
-      // `payload` is a view of the packet's buffer. Copies a small payload, so that it does not keep the
-      // whole buffer in memory while it is queued for a slow client.
-      const isSmallPart = payload.byteLength * 2 < payload.buffer.byteLength;
-      this.#deliver(port, isSmallPart ? new Uint8Array(payload) : payload);
+      this.#deliver(port, payload);
       return;
     }
     const incomplete = this.#incomplete ??= { port, frame: new Uint8Array(total), filled: 0 };

@@ -1,4 +1,4 @@
-import type { Bytes } from "../lib/bytes.ts";
+import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONTROL, type Session, STREAMS } from "../link/contract.ts";
 import { STREAM_PORT } from "./contract.ts";
@@ -156,7 +156,8 @@ export class StreamPeer implements OwnerNode, Upstream {
   // --- Frames from the peer ---
 
   /** Handles a frame about one of the peer's streams. Throws `malformed` if the frame is invalid. */
-  fromCaller(frame: Bytes): void {
+  fromCaller(received: Bytes): void {
+    const frame = compactBytes(received);
     const said = decodeFromCaller(frame);
     if (said.kind === "open") return this.#opened(said.stream, said.opening);
     const receiver = this.#receivers.get(said.stream);

@@ -119,29 +119,6 @@ describe("channels", () => {
     expect([bob.received.length, bob.closedWith]).toEqual([2, undefined]);
   });
 
-  test("a short publication that is queued for a slow subscriber does not keep the whole node-to-node packet in memory", async () => {
-    await using it = await world();
-    const { sim, a, b } = it;
-    const bob = b.connectSdk("bob", 1);
-    b.connect("eve");
-    const [quiet, busy] = [a.cluster.channel("quiet"), a.cluster.channel("busy")];
-    await sim.settle(Promise.all([quiet.add("bob"), busy.add("eve")]));
-    await sim.settle(Promise.all([quiet.publish("hi"), busy.publish("x".repeat(50_000))]));
-    await sim.clock.runUntil(() => bob.received.length > 0, 1_000);
-    expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
-  });
-
-  test("a short direct message that is queued for a slow client does not keep the whole node-to-node packet in memory", async () => {
-    await using it = await world();
-    const { sim, a, b } = it;
-    const bob = b.connect("bob", 1);
-    b.connect("eve");
-    await sim.clock.advance(100);
-    const send = (id: string, bytes: number) => a.cluster.routeMessage(id, new Uint8Array(bytes));
-    await sim.settle(Promise.all([send("bob", 2), send("eve", 50_000)]));
-    expect((bob.received[0] as Uint8Array).buffer.byteLength).toBeLessThan(1_000);
-  });
-
   test("a slow SDK client learns of its removal from a channel even while the node drops messages to it", async () => {
     await using it = await world({ slowConsumer: "drop" });
     const { sim, a } = it;

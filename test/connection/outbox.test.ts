@@ -305,3 +305,12 @@ describe("utf8Length", () => {
     }));
   });
 });
+
+test("a short queued message does not keep the whole received packet in memory", async () => {
+  const { clock, sink, outbox } = new Fixture(10_000);
+  const fillsSocket = new Uint8Array(OUTBOX_DEFAULTS.sinkBytesMax);
+  const packet = new Uint8Array(50_000);
+  for (const data of [fillsSocket, packet.subarray(0, 2)]) outbox.send(data, data.byteLength, () => {});
+  await clock.runUntil(() => sink.received.length === 2);
+  expect((sink.received[1] as Uint8Array).buffer.byteLength).toBe(2);
+});

@@ -474,3 +474,13 @@ test("a node stops buffering a stream's chunks once the last non-SDK recipient h
   }
   expect(fixture.memory.used).toBe(reservedBytes);
 });
+
+test("a short chunk for a slow client does not keep the whole received packet in memory", async () => {
+  const fixture = new Fixture();
+  const sink = fixture.connect(new FakeSink(fixture.clock, 1));
+  fixture.peer.fromCaller(encodeOpen(0, { ...OPENING, delivery: "chunks" }));
+  const frame = dataFrame(0, pattern(2));
+  fixture.peer.fromCaller(concatBytes(frame, pattern(50_000)).subarray(0, frame.byteLength));
+  await fixture.clock.runUntil(() => sink.received.length > 0);
+  expect((sink.received[0] as Bytes).buffer.byteLength).toBe(frame.byteLength);
+});
