@@ -17,7 +17,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
-import { checkClose } from "../router/checks.ts";
+import { checkClose, checkId } from "../router/checks.ts";
 import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import type { ClusterRouter } from "../router/router.ts";
@@ -446,6 +446,7 @@ export class Channels {
     args: unknown,
     options?: NodeRequestOptions,
   ): Promise<unknown> {
+    checkId(`${request} a member`, connectionId);
     const { directory } = this.#context;
     let denied: number | undefined;
     for (;;) {

@@ -278,6 +278,15 @@ describe("channels", () => {
     expect(await codeOf(sim.settle(a.cluster.channel("news").add("nobody")))).toBe("not-found");
   });
 
+  test("add() and remove() reject with `invalid-option` if the connectionId is not a string", async () => {
+    await using it = await world();
+    const news = it.a.cluster.channel("news");
+    for (const id of [undefined, null, 42] as never[]) {
+      expect(await codeOf(it.sim.settle(news.add(id)))).toBe("invalid-option");
+      expect(await codeOf(it.sim.settle(news.remove(id)))).toBe("invalid-option");
+    }
+  });
+
   test("a connection can be subscribed to at most connectionChannelsMax channels", async () => {
     await using it = await world({ connectionChannelsMax: 2 });
     const { sim, a, b } = it;
