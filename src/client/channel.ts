@@ -59,7 +59,7 @@ export type Ask = (
 ) => Promise<string | Bytes>;
 
 const refuseName: Ask = () =>
-  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name has a lone surrogate"));
+  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text"));
 
 /** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
@@ -82,8 +82,9 @@ export class Channel implements ClientChannel {
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
-    // The node checks names, but cannot see a lone surrogate: UTF-8 turns it into U+FFFD, which is valid.
-    this.#ask = /\p{Cs}/u.test(name) ? refuseName : ask;
+    // The node checks names, but encoding as UTF-8 hides two mistakes: a value such as null becomes the text
+    // "null", and a lone surrogate becomes U+FFFD.
+    this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
   }

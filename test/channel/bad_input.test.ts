@@ -40,6 +40,15 @@ describe("a client", () => {
     expect((await valid.members()).length).toBe(1);
   });
 
+  test("the SDK rejects a channel name that is not a string, instead of converting it to one", async () => {
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
+    await using client = await connect(`${node.url}/ws`, { logger: silentLogger });
+    for (const name of [null, 42, {}] as never[]) {
+      expect(await codeOf(client.channel(name).publish("hi"))).toBe("invalid-option");
+      expect(await codeOf(client.channel(name).members())).toBe("invalid-option");
+    }
+  });
+
   test("a client is refused if authorize does not answer within 10 seconds", async () => {
     const clock = new SimClock();
     const cluster = new FakeCluster();
