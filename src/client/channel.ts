@@ -71,6 +71,7 @@ export class Channel implements ClientChannel {
   #wanted: Wanted | undefined;
   /** Has one entry for each `join` or `leave` listener of the application. */
   readonly #presenceListeners = new Set<Unsubscribe>();
+  /** Whether the latest subscribe request asked for `join` and `leave` events. */
   #wantsPresence = false;
   #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
@@ -97,7 +98,6 @@ export class Channel implements ClientChannel {
       // instead.
       promise.catch(() => {});
       this.#wanted = Object.assign(settle, { promise });
-      this.#wantsPresence = this.#presenceListeners.size > 0;
       void this.#enter();
     }
     return this.#wanted.promise;
@@ -146,10 +146,7 @@ export class Channel implements ClientChannel {
     const stop = this.#events.on(event, call);
     if (event !== "join" && event !== "leave") return stop;
     this.#presenceListeners.add(stop);
-    if (!this.#wantsPresence) {
-      this.#wantsPresence = true;
-      void this.#enter(false);
-    }
+    if (!this.#wantsPresence) void this.#enter(false);
     return () => {
       this.#presenceListeners.delete(stop);
       stop();
@@ -170,6 +167,7 @@ export class Channel implements ClientChannel {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
+    this.#wantsPresence = this.#presenceListeners.size > 0;
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
     const number = ++this.#lastNumber;
     this.#inFlight++;

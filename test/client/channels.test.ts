@@ -264,3 +264,21 @@ test("a client without the `presence` permission can subscribe once it has remov
   client.close();
   expect(subscriptions(socket).map(({ data }) => JSON.parse(String(data)).presence)).toEqual([true, false]);
 });
+
+test("a client that has removed its `join` listener does not ask for presence after a reconnect", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ clock, reconnect: true });
+  await clock.advance(1);
+  const room = client.channel("news");
+  const stop = room.on("join", () => {});
+  await Promise.all([room.subscribe(), accept(() => node.sockets[0])]);
+  stop();
+  node.sockets[0]?.lose(1006);
+  await clock.advance(1_000);
+  // A new listener makes the client ask for presence again.
+  room.on("join", () => {});
+  client.close();
+  const requests = subscriptions(node.sockets[1]);
+  expect(requests.map(({ data }) => JSON.parse(String(data)).presence)).toEqual([false, true]);
+});
