@@ -59,7 +59,7 @@ export type Ask = (
 ) => Promise<string | Bytes>;
 
 const refuseName: Ask = () =>
-  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name has a lone surrogate"));
+  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text"));
 
 /** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
@@ -71,6 +71,7 @@ export class Channel implements ClientChannel {
   #wanted: Wanted | undefined;
   /** Has one entry for each `join` or `leave` listener of the application. */
   readonly #presenceListeners = new Set<Unsubscribe>();
+  /** Whether the latest subscribe request asked for `join` and `leave` events. */
   #wantsPresence = false;
   #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
@@ -82,8 +83,9 @@ export class Channel implements ClientChannel {
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
-    // The node checks names, but cannot see a lone surrogate: UTF-8 turns it into U+FFFD, which is valid.
-    this.#ask = /\p{Cs}/u.test(name) ? refuseName : ask;
+    // The node checks names, but encoding as UTF-8 hides two mistakes: a value such as null becomes the text
+    // "null", and a lone surrogate becomes U+FFFD.
+    this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
   }
@@ -96,7 +98,6 @@ export class Channel implements ClientChannel {
       // instead.
       promise.catch(() => {});
       this.#wanted = Object.assign(settle, { promise });
-      this.#wantsPresence = this.#presenceListeners.size > 0;
       void this.#enter();
     }
     return this.#wanted.promise;
@@ -145,10 +146,7 @@ export class Channel implements ClientChannel {
     const stop = this.#events.on(event, call);
     if (event !== "join" && event !== "leave") return stop;
     this.#presenceListeners.add(stop);
-    if (!this.#wantsPresence) {
-      this.#wantsPresence = true;
-      void this.#enter(false);
-    }
+    if (!this.#wantsPresence) void this.#enter(false);
     return () => {
       this.#presenceListeners.delete(stop);
       stop();
@@ -169,6 +167,7 @@ export class Channel implements ClientChannel {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
+    this.#wantsPresence = this.#presenceListeners.size > 0;
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
     const number = ++this.#lastNumber;
     this.#inFlight++;
