@@ -1,6 +1,7 @@
 /** See README.md. This folder may import `src/lib` and the contract of the links. */
 import type { Bytes } from "../lib/bytes.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
+import { Deque } from "../lib/deque.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
@@ -17,6 +18,8 @@ interface ReplicationPeer {
   /** The sequence number of this node's latest change that the peer has confirmed. */
   confirmed: number;
   isSuspect: boolean;
+  /** The confirmations that wait for this peer, oldest first. */
+  readonly owed: Deque<Confirmation>;
 }
 
 /** A promise that resolves when all peers have applied this node's changes up to `number`. */
@@ -28,7 +31,7 @@ interface Confirmation {
   readonly promise: Promise<void>;
   readonly resolve: () => void;
   /** The peers that have not confirmed yet. */
-  readonly waiting: Set<Session>;
+  readonly waiting: Set<ReplicationPeer>;
 }
 
 /**
@@ -43,7 +46,7 @@ export class Replication {
   readonly #logger: Logger;
   readonly #peers = new Map<Session, ReplicationPeer>();
   /** The promises that still wait for a peer, oldest first. */
-  readonly #confirmations: Confirmation[] = [];
+  readonly #confirmations = new Deque<Confirmation>();
   #heartbeats: Timer | undefined;
   #behind: Timer | undefined;
   #flushing = false;
@@ -111,23 +114,27 @@ export class Replication {
    */
   confirmed(): Promise<void> {
     const { number } = this.#claims.log;
-    const latest = this.#confirmations.at(-1);
+    const latest = this.#confirmations.at(this.#confirmations.size - 1);
     if (latest?.number === number) return latest.promise;
     // All calls before the next `flush()` share one promise.
     const unasked = latest?.isAsked === false ? latest : undefined;
-    const waiting = unasked?.waiting ?? new Set<Session>();
-    for (const [session, { confirmed, isSuspect }] of this.#peers) {
-      if (confirmed < number && !isSuspect) waiting.add(session);
+    const behind = [...this.#peers.values()].filter((peer) => peer.confirmed < number && !peer.isSuspect);
+    if (unasked === undefined && behind.length === 0) return Promise.resolve();
+    const confirmation = unasked ?? this.#addConfirmation(number);
+    confirmation.number = number;
+    for (const peer of behind) {
+      if (!confirmation.waiting.has(peer)) peer.owed.pushBack(confirmation);
+      confirmation.waiting.add(peer);
     }
-    if (unasked !== undefined) {
-      unasked.number = number;
-      return unasked.promise;
-    }
-    if (waiting.size === 0) return Promise.resolve();
+    return confirmation.promise;
+  }
+
+  #addConfirmation(number: number): Confirmation {
     const { promise, resolve } = Promise.withResolvers<void>();
-    this.#confirmations.push({ number, isAsked: false, promise, resolve, waiting });
+    const confirmation: Confirmation = { number, isAsked: false, promise, resolve, waiting: new Set() };
+    this.#confirmations.pushBack(confirmation);
     this.#flushLater();
-    return promise;
+    return confirmation;
   }
 
   up(session: Session): void {
@@ -136,6 +143,7 @@ export class Replication {
       receiver: new ClaimReceiver(session, this.#port, this.#claims, this.#logger, this.stats),
       confirmed: 0,
       isSuspect: false,
+      owed: new Deque(),
     });
     this.flush();
   }
@@ -143,8 +151,9 @@ export class Replication {
   /** While `suspected` is true, `confirmed()` does not wait for this peer. */
   suspect(session: Session, suspected: boolean): void {
     const peer = this.#peers.get(session);
-    if (peer !== undefined) peer.isSuspect = suspected;
-    if (suspected) this.#waitNoLonger(session, Infinity);
+    if (peer === undefined) return;
+    peer.isSuspect = suspected;
+    if (suspected) this.#waitNoLonger(peer, Infinity);
   }
 
   /** Must be called when a session has ended. Drops all claims of the peer immediately. */
@@ -154,7 +163,7 @@ export class Replication {
     this.#peers.delete(session);
     this.#claims.table.drop(peer.receiver.owner);
     this.#claims.sweepLater();
-    this.#waitNoLonger(session, Infinity);
+    this.#waitNoLonger(peer, Infinity);
   }
 
   /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
@@ -180,7 +189,7 @@ export class Replication {
         return peer.receiver.confirm(frame.number);
       case "confirmed":
         peer.confirmed = frame.number;
-        return this.#waitNoLonger(session, frame.number);
+        return this.#waitNoLonger(peer, frame.number);
     }
   }
 
@@ -191,7 +200,7 @@ export class Replication {
   flush(): void {
     const { log } = this.#claims;
     log.seal();
-    const latest = this.#confirmations.at(-1);
+    const latest = this.#confirmations.at(this.#confirmations.size - 1);
     if (latest !== undefined) latest.isAsked = true;
     const toConfirm = latest?.number ?? 0;
     let behind = false;
@@ -223,12 +232,13 @@ export class Replication {
    * Stops waiting for one peer to apply the changes up to `number`. Resolves the confirmations that were
    * waiting only for this peer.
    */
-  #waitNoLonger(session: Session, number: number): void {
-    for (const confirmation of this.#confirmations) {
-      if (confirmation.number > number) break;
-      confirmation.waiting.delete(session);
+  #waitNoLonger(peer: ReplicationPeer, number: number): void {
+    const { owed } = peer;
+    for (let first = owed.front(); first !== undefined && first.number <= number; first = owed.front()) {
+      owed.popFront();
+      first.waiting.delete(peer);
     }
-    while (this.#confirmations[0]?.waiting.size === 0) this.#confirmations.shift()?.resolve();
+    while (this.#confirmations.front()?.waiting.size === 0) this.#confirmations.popFront()?.resolve();
   }
 
   #heartbeat(): void {
