@@ -1,7 +1,7 @@
 /**
  * See README.md. This folder may import lib, link, replica, directory, connection, router and client_protocol.
  */
-import { decodePublication, encodeMissed, encodePresence, encodeRemoved } from "../client_protocol.ts";
+import { decodePublication, encodeMissed, encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
@@ -35,6 +35,7 @@ import {
   type MessageInfo,
   type User,
 } from "./contract.ts";
+import { Feeds } from "./feeds.ts";
 
 /** The maximum number of members per page of a reply. */
 const PAGE_MEMBERS = 1_000;
@@ -89,8 +90,7 @@ export class Channels {
   readonly #requests: ChannelRequests;
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
-  /** The SDK clients that receive `join` and `leave` events, keyed by channel. */
-  readonly #feeds = new Map<string, { readonly outboxes: Set<Outbox>; readonly stop: Unsubscribe }>();
+  readonly #feeds: Feeds;
   /** The full outboxes that dropped a notification. Each gets a `missed` frame as soon as it has room. */
   readonly #lagging = new Set<Outbox>();
   /** For each channel, the member query in flight and the one queued behind it. */
@@ -108,6 +108,7 @@ export class Channels {
     this.#audiences = new Audiences(context);
     this.#audiences.onReunion = () => this.#reportMissed();
     this.#listeners = new Emitter(logger);
+    this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -151,7 +152,7 @@ export class Channels {
 
   /** Cancels all timers. Must be called after all sessions with other nodes have ended. */
   end(): void {
-    for (const { stop } of this.#feeds.values()) stop();
+    this.#feeds.stop();
     this.#audiences.stop();
   }
 
@@ -250,7 +251,7 @@ export class Channels {
    * the replies can add up to gigabytes, so the encoding is spread over many turns of the event loop.
    * `checkWanted` runs just before this reply is encoded, and must throw if the client has disconnected.
    */
-  async membersJson(name: string, checkWanted: () => void): Promise<string> {
+  async membersJson(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
     checkChannelName(name);
     await this.#context.joined();
     const presence = this.#audiences.presenceOf(name);
@@ -258,6 +259,8 @@ export class Channels {
     const earlier = this.#encoding;
     const text = earlier.then(() => {
       checkWanted();
+      // The list must not overtake the `join` and `leave` events that it already reflects.
+      this.#feeds.flush(name, sink);
       return JSON.stringify(presence?.members() ?? listed);
     });
     this.#encoding = text.then(async ({ length }) => {
@@ -390,31 +393,13 @@ export class Channels {
     this.#audiences.join(channelAudience(name), connection, info);
     // A `join` listener may have closed the connection.
     const isSubscribed = this.#audiences.audiencesOf(connection.outbox).has(channelAudience(name));
-    if (wantsPresence && isSubscribed) this.#feed(name, connection.outbox);
+    if (wantsPresence && isSubscribed) this.#feeds.add(name, this.#presenceOf(name), connection.outbox);
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const name = audience.slice(1);
-    const feed = this.#feeds.get(name);
-    if (audience === channelAudience(name) && feed?.outboxes.delete(outbox) && feed.outboxes.size === 0) {
-      feed.stop();
-      this.#feeds.delete(name);
-    }
+    if (audience === channelAudience(name)) this.#feeds.remove(name, outbox.sink);
     return this.#audiences.leave(audience, outbox, isFinal);
-  }
-
-  /** Starts forwarding a channel's `join` and `leave` events to an SDK client. */
-  #feed(name: string, outbox: Outbox): void {
-    let feed = this.#feeds.get(name);
-    if (feed === undefined) {
-      const outboxes = new Set<Outbox>();
-      const stop = this.#watch(name, (event, member) => {
-        const frame = encodePresence(name, event, member);
-        for (const each of outboxes) this.#notify(each, frame);
-      });
-      this.#feeds.set(name, feed = { outboxes, stop });
-    }
-    feed.outboxes.add(outbox);
   }
 
   // --- Connections of any node ---
@@ -545,7 +530,7 @@ export class Channels {
       // Call the listener through an `Emitter`, which logs its exceptions and rejected promises.
       const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
       events.on(event, listener as unknown as (member: Member) => void);
-      return this.#watch(name, (kind, member) => events.emit(kind, member));
+      return this.#presenceOf(name).watch((kind, member) => events.emit(kind, member));
     }
     if (event !== "message") {
       const rule = 'the events are "message", "join" and "leave"';
@@ -559,10 +544,6 @@ export class Channels {
       off();
       release();
     };
-  }
-
-  #watch(name: string, listener: (event: "join" | "leave", member: Member) => void): Unsubscribe {
-    return this.#presenceOf(name).watch(listener);
   }
 
   /** Throws `unsupported` unless the channel has `presence` enabled. */

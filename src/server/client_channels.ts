@@ -124,7 +124,7 @@ export class ClientChannels {
     };
     checkConnected();
     await this.#rights.check("presence", channel);
-    return await this.#serving.channels.membersJson(channel, checkConnected);
+    return await this.#serving.channels.membersJson(channel, this.#sink, checkConnected);
   }
 
   /**

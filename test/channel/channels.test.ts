@@ -1,7 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
-import { KIND } from "../../src/client_protocol.ts";
+import { decodeToClient, KIND } from "../../src/client_protocol.ts";
+import type { Bytes } from "../../src/lib/bytes.ts";
 import { codeOf } from "../support/code_of.ts";
+import type { FakeSink } from "../support/fake_sink.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
 interface World extends AsyncDisposable {
@@ -632,6 +634,43 @@ describe("members", () => {
     await sim.clock.advance(6_500);
     expect(left).toEqual(["bob"]);
     expect(await room.members()).toEqual([]);
+  });
+
+  test("when a node with many members dies, the `leave` events for clients are spread over several turns of the event loop", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    const { channels } = a.cluster.serving;
+    const lost = Array.from({ length: 200 }, (_, index) => `lost-${index}`);
+    for (const id of lost) b.connect(id);
+    await sim.settle(Promise.all(lost.map((id) => b.cluster.channel("room:1").add(id))));
+    const ids = [...lost.map((_, index) => `watcher-${index}`), "asker", "quitter"];
+    const sinks = ids.map((id) => a.connect(id));
+    for (const presence of [false, true]) {
+      await sim.settle(
+        Promise.all(
+          sinks.map((sink, at) => channels.subscribe(ids[at] as string, sink, "room:1", { presence })),
+        ),
+      );
+    }
+    const sent = (): number => sinks.reduce((sum, { received }) => sum + received.length, 0);
+    sim.hub.partition([["b"], ["a", "c"]]);
+    await sim.clock.runUntil(() => sent() > 0);
+    expect(sent()).toBeLessThan(15_000);
+
+    // A member list does not overtake earlier events, and a client gets no events after it has unsubscribed.
+    const [asker, quitter] = sinks.splice(-2) as [FakeSink, FakeSink];
+    await channels.membersJson("room:1", asker, () => {});
+    expect(asker.received.length).toBe(200);
+    const beforeQuitting = quitter.received.length;
+    channels.unsubscribe("quitter", quitter, "room:1");
+    await sim.clock.advance(10);
+    expect(quitter.received.length).toBe(beforeQuitting);
+    expect(sent()).toBe(200 * 201);
+    const frames = sinks.at(-1)?.received.map((frame) => decodeToClient(frame as Bytes));
+    expect(frames?.map((frame) => frame.kind === "presence" && frame.member.connectionId)).toEqual([
+      ...lost,
+      "quitter",
+    ]);
   });
 
   test("a channel without the option `presence` throws an error when a server listens to `join`", async () => {
