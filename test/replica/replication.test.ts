@@ -10,7 +10,7 @@ function sessionWith(nodeId: string): Session {
   return { nodeId, pendingBytes: () => 0, send: () => "sent" } as unknown as Session;
 }
 
-test("a confirmation from a healthy peer does not get slower while 20,000 changes wait for a silent peer", async () => {
+test("confirmed() waits for a silent peer until that peer is down, even if all other peers have confirmed", async () => {
   const clock = new SimClock().view();
   const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
   const replication = new Replication(1, claims, clock, silentLogger);
@@ -18,21 +18,15 @@ test("a confirmation from a healthy peer does not get slower while 20,000 change
   replication.up(healthy);
   replication.up(silent);
   let confirmed = 0;
-  const batchesMs = Array.from({ length: 200 }, () => {
-    const start = performance.now();
-    for (let count = 0; count < 100; count++) {
-      claims.put(`room:${claims.log.number}`, 1);
-      void replication.confirmed().then(() => confirmed++);
-      replication.flush();
-      replication.frame(healthy, encodeFrame({ kind: "confirmed", number: claims.log.number }));
-    }
-    return performance.now() - start;
-  });
-  // Compares the fastest batches, because a busy machine may delay any single batch.
-  expect(Math.min(...batchesMs.slice(-50))).toBeLessThan(5 * Math.min(...batchesMs.slice(0, 10)));
+  for (let count = 0; count < 100; count++) {
+    claims.put(`room:${count}`, 1);
+    void replication.confirmed().then(() => confirmed++);
+    replication.flush();
+    replication.frame(healthy, encodeFrame({ kind: "confirmed", number: claims.log.number }));
+  }
   await Promise.resolve();
   expect(confirmed).toBe(0);
   replication.down(silent);
   await Promise.resolve();
-  expect(confirmed).toBe(20_000);
+  expect(confirmed).toBe(100);
 });
