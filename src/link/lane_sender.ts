@@ -60,7 +60,7 @@ export class LaneSender {
     return this.#lost.size > 0;
   }
 
-  /** Queues a frame that consists of `head` and `frame`. */
+  /** Queues a frame. If `head` is given, it is prepended to the frame. */
   push(port: number, frame: Bytes, head?: Bytes): void {
     const headBytes = head === undefined ? 0 : head.byteLength;
     if (headBytes >= this.#fragmentBytesMax) return this.push(port, concatBytes(head as Bytes, frame));

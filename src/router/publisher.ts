@@ -67,7 +67,9 @@ export interface Address {
   readonly audience: string;
   /** The id of a connection that does not get the message. */
   readonly except?: string | undefined;
-  /** The channel in which SDK clients get the message. Default: they get an ordinary message. */
+  /**
+   * The channel on which SDK clients receive the message. If omitted, they receive it outside any channel.
+   */
   readonly channel?: string;
   /** Default: this node itself. */
   readonly sender?: Sender | undefined;

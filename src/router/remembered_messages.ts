@@ -8,7 +8,7 @@ const RETRIES_MAX = 64;
 
 /** One attempt to send a message that has a `messageId`: the first attempt or a retry. */
 export interface Attempt {
-  /** Called with the answer to the call. */
+  /** Reports the message's outcome to its sender. */
   readonly done: (answer: Answer) => void;
   /**
    * Called instead of `done` if this attempt was waiting for an earlier one that has timed out. This attempt

@@ -330,7 +330,10 @@ function serversIn({ answers, silent }: Answers<unknown>): number {
   return 1 + answers.length + silent;
 }
 
-/** Returns how long to wait for other servers. Socket.IO accepts timeouts that the cluster refuses, such as 0. */
+/**
+ * Returns how long to wait for other servers: the given timeout, capped at `TIMER_MS_MAX`, or `ANSWER_MS` if
+ * the timeout is missing or not positive.
+ */
 function timeoutOf({ timeout = 0 }: BroadcastFlags = {}): number {
   return timeout > 0 ? Math.min(timeout, TIMER_MS_MAX) : ANSWER_MS;
 }

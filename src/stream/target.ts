@@ -181,8 +181,8 @@ export class MessageTarget extends Target {
   }
 
   /**
-   * Counts the chunk as consumed, although it is only buffered. The client gets nothing before the end of the
-   * stream, so credit cannot wait for the client.
+   * Counts the chunk as consumed as soon as it is buffered. The client gets nothing until the stream ends, so
+   * waiting for the client to read would stall the stream.
    */
   override data({ payload }: Chunk): void {
     this.bytes += payload.byteLength;

@@ -94,7 +94,10 @@ export class StreamWorld {
   }
 }
 
-/** Starts `count` nodes with two clients: `plain`, a plain WebSocket, and `sdk`, an SDK client. */
+/**
+ * Starts `count` nodes and connects two clients in total: `plain` (a plain WebSocket) and `sdk` (an SDK
+ * client).
+ */
 export async function both(
   count: number,
   options: WorldOptions = {},
