@@ -222,7 +222,8 @@ export class Channels {
       throw new FlotillaError("invalid-option", `cannot use user ${shown(userId)}: it is not a valid userId`);
     }
     const audience = userAudience(userId);
-    const connections = (): Promise<Member[]> => this.#listed(audience);
+    // Skips overloaded nodes, so that `close()` still closes the connections on all other nodes.
+    const connections = (): Promise<Member[]> => this.#listed(audience, "skip");
     return {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
@@ -279,8 +280,9 @@ export class Channels {
    */
   #sharedListing(name: string): Promise<Member[]> {
     const listing = this.#listings.get(name);
-    if (listing !== undefined) return listing.next ??= listing.current.then(() => this.#sharedListing(name));
-    const current = this.#listed(channelAudience(name)).finally(() => this.#listings.delete(name));
+    const again = (): Promise<Member[]> => this.#sharedListing(name);
+    if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
+    const current = this.#listed(channelAudience(name), "reject").finally(() => this.#listings.delete(name));
     this.#listings.set(name, { current });
     return current;
   }
@@ -466,7 +468,7 @@ export class Channels {
   }
 
   /** Lists an audience's connections by querying every node that may have subscribers. */
-  async #listed(audience: string): Promise<Member[]> {
+  async #listed(audience: string, onOverload: "skip" | "reject"): Promise<Member[]> {
     await this.#context.joined();
     const members = new Map<string, Member>();
     const list = async (nodeId: string): Promise<void> => {
@@ -482,8 +484,13 @@ export class Channels {
         after = page.next;
       }
     };
-    // If one node fails, the members on the other nodes are still listed.
-    await Promise.allSettled(this.#audiences.nodesOf(audience).map(list));
+    // If one node is lost or times out, the members on the other nodes are still listed.
+    const failed = (thrown: unknown): void => {
+      if (onOverload === "reject" && thrown instanceof FlotillaError && thrown.code === "backpressure") {
+        throw thrown;
+      }
+    };
+    await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
     return [...members.values()];
   }
 

@@ -97,7 +97,8 @@ export interface Channel {
   remove(connectionId: string): Promise<boolean>;
   /**
    * Resolves with the subscribed connections of all nodes. Without the option `presence`, this queries every
-   * node that has subscribers, and skips nodes that time out or are overloaded.
+   * node that has subscribers, and skips nodes that time out. Rejects with `backpressure` if a node is
+   * too overloaded to answer.
    *
    * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, but only if this process or
    * one of its clients listens for `join` or `leave` in this channel.

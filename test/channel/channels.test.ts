@@ -401,6 +401,25 @@ describe("members", () => {
     expect(lists.map(({ length }) => length)).toEqual([2, 3]);
   });
 
+  test("members() rejects with `backpressure` instead of omitting the members of an overloaded node", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
+    for (const name of names) b.connect(name);
+    const rooms = Array.from({ length: 150 }, (_, index) => `news-${index}`);
+    const info = "x".repeat(1_000);
+    await sim.settle(
+      Promise.all(rooms.flatMap((room) => names.map((name) => b.cluster.channel(room).add(name, { info })))),
+    );
+    const count = (room: string) =>
+      a.cluster.channel(room).members().then(({ length }) => length, ({ code }) => code);
+    const first = Promise.all(rooms.map(count));
+    const second = count("news-149");
+    expect([...new Set(await sim.settle(first))]).toEqual([100, "backpressure"]);
+    // The second call does not inherit the failure of the query that it has waited for.
+    expect(await sim.settle(second)).toBe(100);
+  });
+
   test("members() returns exactly the current members while many join and leave", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
