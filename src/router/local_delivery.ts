@@ -1,6 +1,7 @@
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
+import { compactBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { OUTCOMES } from "../lib/outcome.ts";
 import type { Answers } from "./answers.ts";
@@ -61,19 +62,23 @@ export class LocalDelivery implements Carrier {
    * `malformed` and delivers nothing.
    */
   receive(peer: Answers, frame: MessageFrame): void {
+    const { text, messageId, wants } = frame;
+    // `#sendOnce` holds on to a message with a `messageId` until the message has an outcome.
+    const payload = text || messageId === undefined ? frame.payload : compactBytes(frame.payload);
     const message: Message = {
-      data: frame.text ? asText(frame.payload, "a text message") : frame.payload,
-      bytes: frame.payload.byteLength,
-      messageId: frame.messageId,
-      wants: frame.wants,
+      data: text ? asText(payload, "a text message") : payload,
+      bytes: payload.byteLength,
+      messageId,
+      wants,
       // The frame's transit time is unknown, so the remaining time is measured from its arrival.
       remainingMs: frame.remainingMs,
     };
     let next = frame.first;
     for (const { handle, starts } of frame.targets) {
       const number = next++;
+      // Must not refer to `message` or `frame`, or a slow client would keep the whole packet in memory.
       const done: Done = (answer, reply) => {
-        if (reply === undefined || message.wants !== "reply") return peer.push(codeOf(answer), number);
+        if (reply === undefined || wants !== "reply") return peer.push(codeOf(answer), number);
         const refused = peer.reply(number, reply);
         if (refused !== undefined) peer.push(codeOf(refused), number);
       };

@@ -318,13 +318,7 @@ export class Publisher implements LinkService {
     heard?.(audience, copies.data, head);
     // The memory that the message takes for one SDK client. For a plain client, it takes a little less.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
-    let accepted = 0;
-    let unknown = 0;
-    const done = (outcome: SendOutcome): void => {
-      if (outcome !== "delivered") accepted--;
-      // With `backpressure`, the client misses the message but stays connected, so the result must report it.
-      if (outcome === "backpressure") unknown = 1;
-    };
+    const tally = new Tally();
     const passOn = (connections: Iterable<Recipient>): Published | Promise<Published> => {
       const remainingMs = deadline - clock.now();
       let waiting: Recipient[] | undefined;
@@ -332,17 +326,17 @@ export class Publisher implements LinkService {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
-          accepted++;
+          tally.accepted++;
           const copy = copies.for(outbox.sink);
           // No deadline: the result counts this connection as a recipient, so the message must not expire in
           // the outbox.
-          outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, done);
+          outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
         } else (waiting ??= []).push(connection);
       }
       // Retries only the remaining connections. If the audience were looked up again, a client that has
       // reconnected in the meantime could get the message twice.
       if (waiting !== undefined) return sleep(clock, PAUSE_MS).then(() => passOn(waiting));
-      return { connections: accepted, unknown };
+      return { connections: tally.accepted, unknown: tally.unknown };
     };
     return passOn(recipients(audience));
   }
@@ -350,6 +344,20 @@ export class Publisher implements LinkService {
 
 function refusal(code: "not-running" | "aborted" | "too-large", why: string): FlotillaError {
   return new FlotillaError(code, `cannot send a message to many connections: ${why}`);
+}
+
+/**
+ * Counts the outcomes of one message. A slow client's outbox holds on to `done`. If `done` were a closure in
+ * `#pass`, it would keep the message's whole packet in memory.
+ */
+class Tally {
+  accepted = 0;
+  unknown = 0;
+  readonly done = (outcome: SendOutcome): void => {
+    if (outcome !== "delivered") this.accepted--;
+    // With `backpressure`, the client misses the message but stays connected, so the result must report it.
+    if (outcome === "backpressure") this.unknown = 1;
+  };
 }
 
 /** The encodings of one message for plain clients and SDK clients. Each is created only once. */

@@ -16,3 +16,15 @@ test("the reply cache stays within 32 MiB if all requests arrive before the firs
   const [, kept] = await child.waitFor(/(\d+) replies/);
   expect(Number(kept)).toBeLessThan(35);
 }, 30_000);
+
+test(
+  "a short message for a client that never reads does not keep its node-to-node packet in memory",
+  async () => {
+    const [command, args] = commandFor("node", `${ROOT}/test/cluster/packet_memory.ts`, []);
+    await using child = startChild(command, ["--expose-gc", ...args]);
+    const [line] = await child.waitFor(/\{"publication".*\}/);
+    const kept: Record<string, number> = JSON.parse(line as string);
+    expect(Object.entries(kept).filter(([, bytes]) => bytes > 10_000)).toEqual([]);
+  },
+  30_000,
+);

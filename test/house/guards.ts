@@ -526,7 +526,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "`unknown` is 0 although a node had no memory for some subscribers",
     file: "src/router/publisher.ts",
-    guard: 'if (outcome === "backpressure") unknown = 1;',
+    guard: 'if (outcome === "backpressure") this.unknown = 1;',
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName:

@@ -1,0 +1,50 @@
+/** Prints how many bytes each short message keeps in memory while its client does not read. Needs `gc()`. */
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { SimCluster } from "../support/sim_cluster.ts";
+
+declare function gc(): void;
+
+const MESSAGES = 50;
+
+async function bufferBytes(): Promise<number> {
+  for (let round = 0; round < 3; round++) {
+    gc();
+    await sleep(0);
+  }
+  return process.memoryUsage().arrayBuffers;
+}
+
+const sim = new SimCluster(7);
+const [a, b] = [await sim.node("a"), await sim.node("b")];
+await sim.whole();
+b.connect("fast");
+// Like a real socket, this one copies what it is given.
+const slow = b.connectSdk("slow", 0);
+const send = slow.send.bind(slow);
+slow.send = (data) => send(data.slice());
+const [quiet, busy] = [a.cluster.channel("quiet"), a.cluster.channel("busy")];
+await sim.settle(Promise.all([quiet.add("slow"), busy.add("fast")]));
+
+const short = new Uint8Array(2);
+const long = "x".repeat(50_000);
+const ways: Record<string, (index: number) => Promise<unknown>> = {
+  publication: () => quiet.publish(short),
+  message: () => a.cluster.routeMessage("slow", short),
+  messageWithId: (index) => a.cluster.routeMessage("slow", short, { messageId: `id-${index}` }),
+  request: () => a.cluster.request("slow", short),
+};
+const kept: Record<string, number> = {};
+for (const [name, sendShort] of Object.entries(ways)) {
+  const before = await bufferBytes();
+  for (let index = 0; index < MESSAGES; index++) {
+    sendShort(index).catch(() => {});
+    // This message travels in the same packet.
+    await sim.settle<unknown>(
+      name === "publication" ? busy.publish(long) : a.cluster.routeMessage("fast", long),
+    );
+  }
+  kept[name] = Math.round((await bufferBytes() - before) / MESSAGES);
+}
+console.log(JSON.stringify(kept));
+await sim.stop();
