@@ -249,7 +249,10 @@ export interface ClientChannel {
    * publish.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
-  /** Resolves with all subscribed connections. Rejects with `unauthorized` if the client may not see them. */
+  /**
+   * Resolves with all subscribed connections. Rejects with `unauthorized` if the client may not see them, and
+   * with `backpressure` if a node is too overloaded to answer.
+   */
   members(): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**
