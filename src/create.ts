@@ -69,8 +69,8 @@ export function raftNode(
   const { nodeId, clock, random, logger, dataDir, witness } = options;
   const isRedisWitness = witness?.includes("//") === true;
   const openStorage = async (hasFailed: boolean): Promise<RaftStorage> => {
-    // Loads node-redis now, so that a missing package makes `start()` fail. Later, the error would look like
-    // a failed connection to Redis, which the node only logs and retries.
+    // Loads node-redis now, so that a missing package makes `start()` fail. If it were loaded on first use,
+    // the error would look like a failed connection to Redis, which the node only logs and retries.
     if (isRedisWitness) await loadRedis();
     if (dataDir === undefined) return new MemoryRaftStorage(random);
     const { openSqliteStorage } = await import("./raft/storage/sqlite.ts");

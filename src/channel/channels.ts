@@ -9,7 +9,7 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
+import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
@@ -486,9 +486,7 @@ export class Channels {
     };
     // If one node is lost or times out, the members on the other nodes are still listed.
     const failed = (thrown: unknown): void => {
-      if (onOverload === "reject" && thrown instanceof FlotillaError && thrown.code === "backpressure") {
-        throw thrown;
-      }
+      if (onOverload === "reject" && hasCode(thrown, "backpressure")) throw thrown;
     };
     await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
     return [...members.values()];

@@ -118,3 +118,7 @@ export function shown(value: unknown): string {
   const text = typeof plain === "string" && plain === value ? JSON.stringify(plain) : String(plain);
   return text.length <= 80 ? text : `${text.slice(0, 77)}...`;
 }
+
+export function hasCode(thrown: unknown, code: ErrorCode): boolean {
+  return thrown instanceof FlotillaError && thrown.code === code;
+}

@@ -4,8 +4,8 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
-import { ClientRights, hasCode, VERBS } from "./client_rights.ts";
+import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { ClientRights, VERBS } from "./client_rights.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
 

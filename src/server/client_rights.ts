@@ -1,5 +1,5 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
-import { describeThrown, type ErrorCode, FlotillaError, shown } from "../lib/errors.ts";
+import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
@@ -157,10 +157,6 @@ export const VERBS = {
   publish: "publish in channel",
   presence: "see the members of channel",
 };
-
-export function hasCode(thrown: unknown, code: ErrorCode): boolean {
-  return thrown instanceof FlotillaError && thrown.code === code;
-}
 
 /** Returns a copy of `identity` with a connectionId. The copy inherits the getters and methods of its class. */
 function withConnectionId(identity: Identity, connectionId: string): ChannelAccess["identity"] {

@@ -2,17 +2,20 @@ import { expect, test } from "bun:test";
 import { startChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
 
+function startWithGc(file: string): ReturnType<typeof startChild> {
+  const [command, args] = commandFor("node", `${ROOT}/test/cluster/${file}`, []);
+  return startChild(command, ["--expose-gc", ...args]);
+}
+
 test("a node frees the long replies that it cannot send to a client that never reads", async () => {
-  const [command, args] = commandFor("node", `${ROOT}/test/cluster/reply_memory.ts`, []);
-  await using child = startChild(command, ["--expose-gc", ...args]);
+  await using child = startWithGc("reply_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
   // About a third of the 100 replies stay in memory, because the outbox lets a burst exceed its queue limit.
   expect(Number(kept)).toBeLessThan(50);
 }, 30_000);
 
 test("the reply cache stays within 32 MiB if all requests arrive before the first reply", async () => {
-  const [command, args] = commandFor("node", `${ROOT}/test/cluster/reply_cache_memory.ts`, []);
-  await using child = startChild(command, ["--expose-gc", ...args]);
+  await using child = startWithGc("reply_cache_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
   expect(Number(kept)).toBeLessThan(35);
 }, 30_000);
@@ -20,8 +23,7 @@ test("the reply cache stays within 32 MiB if all requests arrive before the firs
 test(
   "a short message for a client that never reads does not keep its node-to-node packet in memory",
   async () => {
-    const [command, args] = commandFor("node", `${ROOT}/test/cluster/packet_memory.ts`, []);
-    await using child = startChild(command, ["--expose-gc", ...args]);
+    await using child = startWithGc("packet_memory.ts");
     const [line] = await child.waitFor(/\{"publication".*\}/);
     const kept: Record<string, number> = JSON.parse(line as string);
     expect(Object.entries(kept).filter(([, bytes]) => bytes > 10_000)).toEqual([]);

@@ -1,4 +1,4 @@
-/** The heartbeat of sockets that the application has upgraded, in virtual time. */
+/** Tests heartbeat timeouts on WebSockets that the application accepted itself. Runs in virtual time. */
 import { expect, test } from "bun:test";
 import { openStandard } from "../../src/server/sockets/standard_sockets.ts";
 import { FakeSocket } from "../client/fake_node.ts";
