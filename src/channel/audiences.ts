@@ -6,7 +6,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
-import { CONTROL, type Links, type LinkService, type Session } from "../link/contract.ts";
+import type { Links, LinkService } from "../link/contract.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
 import {
@@ -19,16 +19,11 @@ import {
 } from "./contract.ts";
 import { matcherOf } from "./pattern.ts";
 import { Presence } from "./presence.ts";
+import { Partitions } from "./partitions.ts";
 import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
-/**
- * A one-byte frame that tells a peer: "I had already joined the cluster when our session began." It shares
- * `MEMBERS_PORT` with replication frames, whose first byte is always lower.
- */
-const ALREADY_JOINED = 255;
-
-/** The maximum number of unreachable nodes to remember. */
-const UNREACHABLE_MAX = 1_000;
+export const channelAudience = (name: string): string => `c${name}`;
+export const userAudience = (userId: string): string => `u${userId}`;
 
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
@@ -60,23 +55,14 @@ export class Audiences {
   readonly #memberClaims: Claims;
   readonly #presence: Presence;
   readonly #memberReplication: Replication;
-  /** The sessions that began after this node had joined the cluster. */
-  readonly #lateSessions = new WeakSet<Session>();
-  /**
-   * Maps the nodeId of each peer that has timed out to its incarnation (the id of its process). The peer may
-   * still be running, and publishing messages that this node misses.
-   */
-  readonly #unreachable = new Map<string, string>();
-  /**
-   * Called when this node connects to a peer whose publications it may have missed. There are two cases: both
-   * nodes were already in the cluster before they connected, or the peer timed out and has restarted since.
-   */
-  onReunion: () => void = () => {};
   #lastNumber = 0;
   #hasJoined = false;
 
-  /** Registers services with `links`, so it must run before `links` is started. */
-  constructor({ links, clock, random, logger, options }: AudiencesContext) {
+  /**
+   * Registers services with `links`, so it must run before `links` is started. Calls `onMissed` when this node
+   * connects to a peer whose publications it may have missed.
+   */
+  constructor({ links, clock, random, logger, options }: AudiencesContext, onMissed: () => void) {
     this.#clock = clock;
     this.#options = options;
     this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
@@ -91,28 +77,21 @@ export class Audiences {
     this.#memberClaims = claims();
     this.#presence = new Presence(this.#memberClaims, clock, (nodeId) => this.#isLearning(nodeId));
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
+    const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
       suspect: (session, suspected) => this.#memberReplication.suspect(session, suspected),
       up: (session) => {
         this.#presence.nodeUp(session.nodeId);
         this.#memberReplication.up(session);
-        const incarnation = this.#unreachable.get(session.nodeId) ?? session.incarnation;
-        this.#unreachable.delete(session.nodeId);
-        if (incarnation !== session.incarnation) this.onReunion();
-        if (!this.#hasJoined) return;
-        this.#lateSessions.add(session);
-        session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(ALREADY_JOINED));
+        partitions.up(session, this.#hasJoined);
       },
       frame: (session, _lane, frame) => {
-        if (frame[0] !== ALREADY_JOINED) this.#memberReplication.frame(session, frame);
-        else if (this.#lateSessions.delete(session)) this.onReunion();
+        if (!partitions.frame(session, frame)) this.#memberReplication.frame(session, frame);
       },
       down: (session, reason) => {
         this.#presence.nodeDown(session.nodeId, reason === "timeout" ? peerTimeoutMs : 0);
-        if (reason === "timeout") this.#unreachable.set(session.nodeId, session.incarnation);
-        const [oldest = ""] = this.#unreachable.keys();
-        if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
+        if (reason === "timeout") partitions.timedOut(session);
         this.#memberReplication.down(session);
       },
     });

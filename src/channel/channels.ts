@@ -8,7 +8,7 @@ import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { type Clock, sleep } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
@@ -21,7 +21,7 @@ import { checkClose, checkId } from "../router/checks.ts";
 import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import type { ClusterRouter } from "../router/router.ts";
-import { Audiences, type ChannelPresence } from "./audiences.ts";
+import { Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
 import { ChannelRequests } from "./channel_requests.ts";
 import {
   type Channel,
@@ -36,14 +36,7 @@ import {
   type User,
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
-
-/** The maximum number of members per page of a reply. */
-const PAGE_MEMBERS = 1_000;
-/** How many characters of member lists the node encodes before it yields to the event loop. */
-const TURN_CHARACTERS = 1_000_000;
-
-const channelAudience = (name: string): string => `c${name}`;
-const userAudience = (userId: string): string => `u${userId}`;
+import { MemberLists, type PageQuery } from "./member_lists.ts";
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
@@ -71,18 +64,6 @@ export interface SubscribeOptions extends MemberOptions {
   readonly presence?: boolean;
 }
 
-interface PageQuery {
-  readonly audience: string;
-  /** The cursor. Each node numbers its subscriptions in order, and the page starts after this number. */
-  readonly after: number;
-}
-
-interface Page {
-  readonly members: readonly Member[];
-  /** The value of `after` for the next page. Null on the last page. */
-  readonly next: number | null;
-}
-
 export class Channels {
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -91,22 +72,15 @@ export class Channels {
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   readonly #feeds: Feeds;
+  readonly #memberLists: MemberLists;
   /** The full outboxes that dropped a notification. Each gets a `missed` frame as soon as it has room. */
   readonly #lagging = new Set<Outbox>();
-  /** For each channel, the member query in flight and the one queued behind it. */
-  readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
-  /**
-   * Resolves when the next member list may be encoded. Its value is the number of characters encoded since
-   * the node last yielded to the event loop.
-   */
-  #encoding = Promise.resolve(0);
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
-    this.#audiences = new Audiences(context);
-    this.#audiences.onReunion = () => this.#reportMissed();
+    this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
     this.#publisher = new Publisher({
@@ -129,9 +103,10 @@ export class Channels {
     }, {
       add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
       remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
-      members: (args) => this.#page(args as PageQuery),
+      members: (args) => this.#memberLists.page(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
+    this.#memberLists = new MemberLists(context, this.#audiences, this.#requests, this.#feeds);
   }
 
   start(): void {
@@ -222,8 +197,7 @@ export class Channels {
       throw new FlotillaError("invalid-option", `cannot use user ${shown(userId)}: it is not a valid userId`);
     }
     const audience = userAudience(userId);
-    // Skips overloaded nodes, so that `close()` still closes the connections on all other nodes.
-    const connections = (): Promise<Member[]> => this.#listed(audience, "skip");
+    const connections = (): Promise<Member[]> => this.#memberLists.ofUser(userId);
     return {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
@@ -241,50 +215,13 @@ export class Channels {
   }
 
   /** See `Channel.members`. */
-  async members(name: string): Promise<Member[]> {
-    checkChannelName(name);
-    await this.#context.joined();
-    return this.#audiences.presenceOf(name)?.members() ?? [...await this.#sharedListing(name)];
+  members(name: string): Promise<Member[]> {
+    return this.#memberLists.ofChannel(name);
   }
 
-  /**
-   * Like `members`, but resolves with JSON text for a client. If all clients of a large channel ask at once,
-   * the replies can add up to gigabytes, so the encoding is spread over many turns of the event loop.
-   * `checkWanted` runs just before this reply is encoded, and must throw if the client has disconnected.
-   */
-  async membersJson(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
-    checkChannelName(name);
-    await this.#context.joined();
-    const presence = this.#audiences.presenceOf(name);
-    const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
-    const earlier = this.#encoding;
-    const text = earlier.then(() => {
-      checkWanted();
-      // The list must not overtake the `join` and `leave` events that it already reflects.
-      this.#feeds.flush(name, sink);
-      return JSON.stringify(presence?.members() ?? listed);
-    });
-    this.#encoding = text.then(async ({ length }) => {
-      const characters = await earlier + length;
-      if (characters < TURN_CHARACTERS) return characters;
-      await sleep(this.#context.clock, 0);
-      return 0;
-    }, () => earlier);
-    return await text;
-  }
-
-  /**
-   * Queries the nodes for a channel's members. Only one query per channel runs at a time, because the replies
-   * to one query per client could overflow the peers' send queues. If a query is already in flight, its
-   * result may miss recent changes, so new callers wait and share the next query.
-   */
-  #sharedListing(name: string): Promise<Member[]> {
-    const listing = this.#listings.get(name);
-    const again = (): Promise<Member[]> => this.#sharedListing(name);
-    if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
-    const current = this.#listed(channelAudience(name), "reject").finally(() => this.#listings.delete(name));
-    this.#listings.set(name, { current });
-    return current;
+  /** See `MemberLists.forClient`. */
+  membersJson(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
+    return this.#memberLists.forClient(name, sink, checkWanted);
   }
 
   /**
@@ -418,7 +355,7 @@ export class Channels {
     try {
       return await this.#atOwner(connectionId, "remove", { connectionId, name }) === true;
     } catch (thrown) {
-      if (thrown instanceof FlotillaError && thrown.code === "not-found") return false;
+      if (hasCode(thrown, "not-found")) return false;
       throw thrown;
     }
   }
@@ -446,7 +383,7 @@ export class Channels {
         const latest = directory.lookup(connectionId);
         if (latest === undefined || latest.stamp === route.stamp) return answer;
       } catch (thrown) {
-        if (!(thrown instanceof FlotillaError) || thrown.code !== "not-found") throw thrown;
+        if (!hasCode(thrown, "not-found")) throw thrown;
         denied = route.stamp;
       }
     }
@@ -465,44 +402,6 @@ export class Channels {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
     if (outbox === undefined) throw noConnection(connectionId);
     return this.#expel(outbox, name);
-  }
-
-  /** Lists an audience's connections by querying every node that may have subscribers. */
-  async #listed(audience: string, onOverload: "skip" | "reject"): Promise<Member[]> {
-    await this.#context.joined();
-    const members = new Map<string, Member>();
-    const list = async (nodeId: string): Promise<void> => {
-      for (let after: number | null = 0; after !== null;) {
-        const page = await this.#requests.call(nodeId, "members", { audience, after }) as Page;
-        for (const member of page.members) {
-          const other = members.get(member.connectionId);
-          // While a client moves to another node, both nodes may list its connection. The newer entry wins.
-          if (other === undefined || other.joinedAt <= member.joinedAt) {
-            members.set(member.connectionId, member);
-          }
-        }
-        after = page.next;
-      }
-    };
-    // If one node is lost or times out, the members on the other nodes are still listed.
-    const failed = (thrown: unknown): void => {
-      if (onOverload === "reject" && hasCode(thrown, "backpressure")) throw thrown;
-    };
-    await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
-    return [...members.values()];
-  }
-
-  #page({ audience, after }: PageQuery): Page {
-    const members: Member[] = [];
-    let last = 0;
-    for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
-      if (number <= after) continue;
-      if (members.length === PAGE_MEMBERS) return { members, next: last };
-      const { nodeId } = this.#context.links;
-      members.push({ connectionId, userId, info: JSON.parse(info), nodeId, joinedAt });
-      last = number;
-    }
-    return { members, next: null };
   }
 
   /** Notifies every SDK client with a channel subscription that it may have missed publications. */

@@ -544,8 +544,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "SDK clients do not learn that they missed publications during a partition",
     file: "src/channel/channels.ts",
-    guard: "this.#audiences.onReunion = () => this.#reportMissed();",
-    instead: "",
+    guard: "new Audiences(context, () => this.#reportMissed())",
+    instead: "new Audiences(context, () => {})",
     testFile: "test/channel/channels.test.ts",
     testName: "when a partition ends, subscribed SDK clients learn that they may have missed publications",
   },

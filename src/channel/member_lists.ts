@@ -1,0 +1,150 @@
+import type { ConnectionSink } from "../connection/sink.ts";
+import { type Clock, sleep } from "../lib/clock.ts";
+import { hasCode } from "../lib/errors.ts";
+import type { Links } from "../link/contract.ts";
+import type { Joined } from "../router/contract.ts";
+import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
+import type { ChannelRequests } from "./channel_requests.ts";
+import { checkChannelName, type Member } from "./contract.ts";
+import type { Feeds } from "./feeds.ts";
+
+/** The maximum number of members per page of a reply. */
+const PAGE_MEMBERS = 1_000;
+/** How many characters of member lists the node encodes before it yields to the event loop. */
+const TURN_CHARACTERS = 1_000_000;
+
+export interface PageQuery {
+  readonly audience: string;
+  /** The cursor. Each node numbers its subscriptions in order, and the page starts after this number. */
+  readonly after: number;
+}
+
+interface Page {
+  readonly members: readonly Member[];
+  /** The value of `after` for the next page. Null on the last page. */
+  readonly next: number | null;
+}
+
+/**
+ * Lists the members of a channel and the connections of a user. For a channel with presence, this node
+ * already knows all members. In all other cases it queries the nodes that have any.
+ */
+export class MemberLists {
+  readonly #nodeId: string;
+  readonly #clock: Clock;
+  readonly #joined: Joined;
+  readonly #audiences: Audiences;
+  readonly #requests: ChannelRequests;
+  readonly #feeds: Feeds;
+  /** For each channel, the member query in flight and the one queued behind it. */
+  readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
+  /**
+   * Resolves when the next member list may be encoded. Its value is the number of characters encoded since
+   * the node last yielded to the event loop.
+   */
+  #encoding = Promise.resolve(0);
+
+  constructor(
+    { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
+    audiences: Audiences,
+    requests: ChannelRequests,
+    feeds: Feeds,
+  ) {
+    this.#nodeId = links.nodeId;
+    this.#clock = clock;
+    this.#joined = joined;
+    this.#audiences = audiences;
+    this.#requests = requests;
+    this.#feeds = feeds;
+  }
+
+  /** Skips overloaded nodes, so that `User.close()` still closes the connections on all other nodes. */
+  ofUser(userId: string): Promise<Member[]> {
+    return this.#listed(userAudience(userId), "skip");
+  }
+
+  /** See `Channel.members`. */
+  async ofChannel(name: string): Promise<Member[]> {
+    checkChannelName(name);
+    await this.#joined();
+    return this.#audiences.presenceOf(name)?.members() ?? [...await this.#sharedListing(name)];
+  }
+
+  /**
+   * Like `ofChannel`, but resolves with JSON text for a client. If all clients of a large channel ask at once,
+   * the replies can add up to gigabytes, so the encoding is spread over many turns of the event loop.
+   * `checkWanted` runs just before this reply is encoded, and must throw if the client has disconnected.
+   */
+  async forClient(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
+    checkChannelName(name);
+    await this.#joined();
+    const presence = this.#audiences.presenceOf(name);
+    const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
+    const earlier = this.#encoding;
+    const text = earlier.then(() => {
+      checkWanted();
+      // The list must not overtake the `join` and `leave` events that it already reflects.
+      this.#feeds.flush(name, sink);
+      return JSON.stringify(presence?.members() ?? listed);
+    });
+    this.#encoding = text.then(async ({ length }) => {
+      const characters = await earlier + length;
+      if (characters < TURN_CHARACTERS) return characters;
+      await sleep(this.#clock, 0);
+      return 0;
+    }, () => earlier);
+    return await text;
+  }
+
+  /**
+   * Queries the nodes for a channel's members. Only one query per channel runs at a time, because the replies
+   * to one query per client could overflow the peers' send queues. If a query is already in flight, its
+   * result may miss recent changes, so new callers wait and share the next query.
+   */
+  #sharedListing(name: string): Promise<Member[]> {
+    const listing = this.#listings.get(name);
+    const again = (): Promise<Member[]> => this.#sharedListing(name);
+    if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
+    const current = this.#listed(channelAudience(name), "reject").finally(() => this.#listings.delete(name));
+    this.#listings.set(name, { current });
+    return current;
+  }
+
+  /** Lists an audience's connections by querying every node that may have subscribers. */
+  async #listed(audience: string, onOverload: "skip" | "reject"): Promise<Member[]> {
+    await this.#joined();
+    const members = new Map<string, Member>();
+    const list = async (nodeId: string): Promise<void> => {
+      for (let after: number | null = 0; after !== null;) {
+        const page = await this.#requests.call(nodeId, "members", { audience, after }) as Page;
+        for (const member of page.members) {
+          const other = members.get(member.connectionId);
+          // While a client moves to another node, both nodes may list its connection. The newer entry wins.
+          if (other === undefined || other.joinedAt <= member.joinedAt) {
+            members.set(member.connectionId, member);
+          }
+        }
+        after = page.next;
+      }
+    };
+    // If one node is lost or times out, the members on the other nodes are still listed.
+    const failed = (thrown: unknown): void => {
+      if (onOverload === "reject" && hasCode(thrown, "backpressure")) throw thrown;
+    };
+    await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
+    return [...members.values()];
+  }
+
+  /** Answers a query with one page of the members that are connected to this node. */
+  page({ audience, after }: PageQuery): Page {
+    const members: Member[] = [];
+    let last = 0;
+    for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
+      if (number <= after) continue;
+      if (members.length === PAGE_MEMBERS) return { members, next: last };
+      members.push({ connectionId, userId, info: JSON.parse(info), nodeId: this.#nodeId, joinedAt });
+      last = number;
+    }
+    return { members, next: null };
+  }
+}

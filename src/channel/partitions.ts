@@ -1,0 +1,52 @@
+import { CONTROL, type Session } from "../link/contract.ts";
+import { MEMBERS_PORT } from "./contract.ts";
+
+/**
+ * A one-byte frame that tells a peer: "I had already joined the cluster when our session began." It shares
+ * `MEMBERS_PORT` with replication frames, whose first byte is always lower.
+ */
+const ALREADY_JOINED = 255;
+
+/** The maximum number of unreachable nodes to remember. */
+const UNREACHABLE_MAX = 1_000;
+
+/**
+ * Detects the end of a network partition, during which this node may have missed a peer's publications.
+ * There are two cases:
+ * - Both nodes were already serving clients when they connected.
+ * - The peer timed out and has restarted since. Its old process may have kept publishing after the timeout.
+ */
+export class Partitions {
+  readonly #onHealed: () => void;
+  /** The sessions that began after this node had joined the cluster. */
+  readonly #lateSessions = new WeakSet<Session>();
+  /** Maps the nodeId of each peer that has timed out to its incarnation (the id of its process). */
+  readonly #unreachable = new Map<string, string>();
+
+  constructor(onHealed: () => void) {
+    this.#onHealed = onHealed;
+  }
+
+  /** Must be called when a session begins. `hasJoined` is whether this node has joined the cluster. */
+  up(session: Session, hasJoined: boolean): void {
+    const incarnation = this.#unreachable.get(session.nodeId) ?? session.incarnation;
+    this.#unreachable.delete(session.nodeId);
+    if (incarnation !== session.incarnation) this.#onHealed();
+    if (!hasJoined) return;
+    this.#lateSessions.add(session);
+    session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(ALREADY_JOINED));
+  }
+
+  /** Handles an `ALREADY_JOINED` frame. Returns false for any other frame. */
+  frame(session: Session, frame: Uint8Array): boolean {
+    if (frame[0] !== ALREADY_JOINED) return false;
+    if (this.#lateSessions.delete(session)) this.#onHealed();
+    return true;
+  }
+
+  timedOut({ nodeId, incarnation }: Session): void {
+    this.#unreachable.set(nodeId, incarnation);
+    const [oldest = ""] = this.#unreachable.keys();
+    if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
+  }
+}
