@@ -18,7 +18,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
-import { type Bytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
+import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
@@ -41,7 +41,7 @@ import {
   type PublishOptions,
   type RouterOptions,
 } from "./contract.ts";
-import type { Delivery } from "./delivery.ts";
+import { CALL_OVERHEAD_BYTES, type Delivery } from "./delivery.ts";
 import { asText } from "./frames.ts";
 
 /** The audience of a broadcast: all connections of a node. */
@@ -235,13 +235,15 @@ export class Publisher implements LinkService {
   }
 
   /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
-  frame(session: Session, lane: Lane, payload: Bytes): void {
+  frame(session: Session, lane: Lane, frame: Bytes): void {
     if (lane === CONTROL) {
-      const reader = new ByteReader(payload, "the answer to a publication");
+      const reader = new ByteReader(frame, "the answer to a publication");
       const [number, connections, unknown] = [reader.varint(), reader.varint(), reader.varint()];
       reader.end();
       return this.#answers.answered(session, number, { connections, unknown });
     }
+    // A publication that has to wait must not keep its whole packet in memory.
+    const payload = this.#passing === undefined ? frame : compactBytes(frame);
     const reader = new ByteReader(payload, "a publication");
     const form = reader.byte();
     if (lane !== MESSAGES || form > 1) throw reader.malformed(`has the form ${form} on lane ${lane}`);
@@ -293,7 +295,7 @@ export class Publisher implements LinkService {
    * backlog is too large.
    */
   #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
-    const { bytes } = copies;
+    const bytes = copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
     const deadline = this.#context.clock.now() + remainingMs;
     const pass = (): Published | Promise<Published> => this.#pass(copies, deadline);
     if (this.#passing !== undefined && !this.#waiting.take(bytes)) return UNCONFIRMED;

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { decodeToClient, KIND } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
+import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import type { FakeSink } from "../support/fake_sink.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -149,6 +150,32 @@ describe("channels", () => {
       expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
       expect(sim.clock.now() - startedAt).toBeLessThan(5_000);
     }
+  });
+
+  test("empty publications count towards the limit of publications that wait for memory", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a } = it;
+    const room = a.cluster.channel("news");
+    for (const name of ["alice", "bob"]) {
+      a.connect(name, 10_000);
+      await sim.settle(room.add(name));
+    }
+    // The first publication fills the client memory. The second one leaves 10 kB of the queue free.
+    const lengths = [100_000, ROUTER_DEFAULTS.waitingBytesMax - 10_000, ...Array(100).fill(0)];
+    const published = lengths.map((length) => room.publish(new Uint8Array(length)));
+    expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
+  });
+
+  test("a short publication that waits for memory does not keep its node-to-node packet in memory", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a, b } = it;
+    const [alice] = [b.connect("alice", 1_000), b.connect("bob", 1_000)];
+    await sim.settle(Promise.all(["alice", "bob"].map((name) => b.cluster.channel("news").add(name))));
+    void b.cluster.channel("news").publish("x".repeat(100_000));
+    const room = a.cluster.channel("news");
+    await sim.settle(Promise.all([room.publish(new Uint8Array(2)), room.publish("x".repeat(50_000))]));
+    await sim.clock.runUntil(() => alice.received.length > 1, 1_000);
+    expect((alice.received[1] as Bytes).buffer.byteLength).toBeLessThan(1_000);
   });
 
   test("publish() counts a node as `unknown` if the node cannot reserve memory for some subscribers by the deadline", async () => {
