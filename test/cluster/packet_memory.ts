@@ -1,19 +1,8 @@
 /** Prints how many bytes each short message keeps in memory while its client does not read. Needs `gc()`. */
-import process from "node:process";
-import { setTimeout as sleep } from "node:timers/promises";
 import { SimCluster } from "../support/sim_cluster.ts";
-
-declare function gc(): void;
+import { bufferBytes } from "./buffer_bytes.ts";
 
 const MESSAGES = 50;
-
-async function bufferBytes(): Promise<number> {
-  for (let round = 0; round < 3; round++) {
-    gc();
-    await sleep(0);
-  }
-  return process.memoryUsage().arrayBuffers;
-}
 
 const sim = new SimCluster(7);
 const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -30,3 +30,10 @@ test(
   },
   30_000,
 );
+
+test("a short message in the buffer of a stalled socket does not keep a large buffer in memory", async () => {
+  await using child = startWithGc("socket_memory.ts");
+  const [line] = await child.waitFor(/\{"pooled".*\}/);
+  const kept: Record<string, number> = JSON.parse(line as string);
+  expect(Object.entries(kept).filter(([, bytes]) => bytes > 10_000)).toEqual([]);
+}, 30_000);

@@ -10,7 +10,7 @@ import process from "node:process";
 import type { Duplex } from "node:stream";
 import type { HttpBindings } from "@hono/node-server";
 import type { WebSocket as WsSocket, WebSocketServer } from "ws";
-import { type Bytes, ownBytes, utf8 } from "../../lib/bytes.ts";
+import { type Bytes, compactBytes, ownBytes, utf8 } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/close_codes.ts";
 import { Deque } from "../../lib/deque.ts";
 import { loadNodeServer } from "../../lib/node_server.ts";
@@ -291,7 +291,7 @@ class Fragments {
   }
 
   add(data: string | Bytes): void {
-    const bytes = typeof data === "string" ? utf8(data) : data;
+    const bytes = typeof data === "string" ? utf8(data) : compactBytes(data);
     this.#messages.pushBack({ bytes, binary: typeof data !== "string" });
     this.bytes += bytes.byteLength;
     if (this.#messages.size === 1) this.#next();
@@ -337,6 +337,15 @@ class Frames {
   }
 
   /**
+   * Like `of`, for a frame that may wait long. A short frame is a view of Node's buffer pool, and would keep
+   * up to 64 KiB in memory.
+   */
+  compactOf(data: string | Bytes): Bytes | undefined {
+    const frame = this.of(data);
+    return frame === undefined ? undefined : this.#frame = compactBytes(frame);
+  }
+
+  /**
    * Clears the cached frame. Must be called before a socket is flushed: after the flush, the sender may
    * refill the same array, and the cache would return a stale frame for it.
    */
@@ -377,6 +386,8 @@ class NodeSocket implements RawSocket {
   readonly #tcp: TcpSocket;
   readonly #shared: Shared;
   #corked = false;
+  /** Whether bytes of an earlier turn were still unwritten when the socket was last corked. */
+  #hasBacklog = false;
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
   #unwritten = 0;
   #draining = false;
@@ -405,11 +416,13 @@ class NodeSocket implements RawSocket {
     }
     if (!this.#corked) {
       this.#corked = true;
+      this.#hasBacklog = this.#tcp.writableLength > 0;
       this.#tcp.cork();
       this.#shared.corks.add(this);
     }
     this.#unwritten++;
-    const frame = this.#shared.frames.of(data);
+    const { frames } = this.#shared;
+    const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
     // Mixing these two calls keeps messages in order, because the ws package writes to `#tcp` synchronously.
     if (frame === undefined) this.#webSocket.send(data, this.#written);
     else this.#tcp.write(frame, this.#written);

@@ -1,3 +1,4 @@
+import { compactBytes } from "../../lib/bytes.ts";
 import type { SocketEvents } from "../../lib/socket.ts";
 import { type StandardWebSocket, wrapWebSocket } from "../../lib/standard_socket.ts";
 import type { ClientSettings } from "../contract.ts";
@@ -60,7 +61,11 @@ function adopt(
     get bufferedBytes() {
       return socket.bufferedBytes;
     },
-    send: (data) => socket.send(data),
+    send(data) {
+      // The ws package buffers bytes without copying them, and a short view keeps its whole packet in memory.
+      const isKept = webSocket.on !== undefined && typeof data !== "string" && socket.bufferedBytes > 0;
+      return socket.send(isKept ? compactBytes(data) : data);
+    },
     close: (code, reason) => socket.close(code, reason),
     terminate: () => socket.terminate(),
     ping() {
