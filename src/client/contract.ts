@@ -203,7 +203,8 @@ export interface FlotillaClient extends AsyncDisposable {
    */
   onRequest(answer: (data: string | Bytes) => unknown): void;
   /**
-   * Returns the channel with this name. The same name always returns the same object.
+   * Returns the channel with this name. The same name always returns the same object, which stays in memory
+   * as long as the client does.
    *
    * @example
    * ```ts
