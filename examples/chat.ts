@@ -84,7 +84,7 @@ attach(cluster, server, {
     return userId === null ? null : { userId };
   },
 
-  // Users may do everything in rooms: read, write, and see who is there. They need no other channels.
+  // Users may read, write and list the members in any `room:` channel. All other channels are denied.
   authorize: ({ name }) => name.startsWith("room:"),
 
   // Handles a request to send a private message. Every open tab of the sender and the recipient receives it.

@@ -3,8 +3,8 @@ import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 
 /**
- * Returns the SDK as one file for browsers. In an application, this is the file
- * `node_modules/flotilla/dist/client.js`, which does not exist in a clone of the repository.
+ * Bundles the SDK for browsers and returns the code. An application would serve the prebuilt
+ * `node_modules/flotilla/dist/client.js`, but a clone of this repository does not have that file.
  */
 export function clientBundle(): string {
   const [bun, script] = ["../node_modules/.bin/bun", "../scripts/client_bundle.mjs"].map((path) =>

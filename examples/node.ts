@@ -6,7 +6,8 @@
  *     bun run examples/node.ts --dev --port 8081 --nodes ws://127.0.0.1:8080
  *     node examples/node.ts --dev --port 8082 --nodes ws://127.0.0.1:8080
  *
- * `--dev` is for development on one machine. Without it, nodes need a shared `--secret`, and the API a token.
+ * `--dev` is for development on one machine. Without it, nodes need a shared `--secret`, and the API needs a
+ * token.
  *
  * On SIGTERM or SIGINT the node moves its clients to other nodes and exits. A second signal ends it at once.
  */

@@ -41,7 +41,7 @@ interface Kind<Value> {
   readonly placeholder: string;
   /** The text that follows "--flag must be" in error messages. */
   readonly must: string;
-  /** Returns undefined when `text` is not a valid value. */
+  /** Parses the value of a flag. Returns undefined if `text` is invalid. */
   read(text: string): Value | undefined;
 }
 
@@ -81,7 +81,7 @@ const transport: Kind<TransportName> = {
   must: "ws, redis, rabbitmq or hybrid",
   read: (value) => TRANSPORTS.find((name) => name === value),
 };
-/** Flags of this kind need no value on the command line: `--flag` means `--flag=true`. */
+/** A boolean flag. Its value is optional on the command line: `--flag` means `--flag=true`. */
 const onOff: Kind<boolean> = {
   placeholder: "",
   must: "true or false",

@@ -54,9 +54,9 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
       console.log(`left after ${(ms / 1_000).toFixed(1)} s: ${moved} clients moved${rest}`);
       process.exit(0);
     };
-    // Whether this process has received a signal. A shutdown through POST /api/shutdown does not set this
-    // flag. Kubernetes may call that endpoint in a preStop hook and then send SIGTERM. If SIGTERM counted as
-    // a second signal, it would end the process at once.
+    // Whether this process has received a signal. A second signal ends the process at once. POST
+    // /api/shutdown must not count as the first signal, because Kubernetes may call that endpoint in a
+    // preStop hook and then send SIGTERM.
     let signalled = false;
     for (const signal of ["SIGTERM", "SIGINT"] as const) {
       process.on(signal, () => {

@@ -25,7 +25,10 @@ export class Visitors {
     }
   }
 
-  /** Shuts the node down and describes where its clients moved, and how long they were disconnected. */
+  /**
+   * Shuts down the node `leaving`. Returns a report of where its clients moved and how long they were
+   * disconnected.
+   */
   async watch(
     demo: Demo,
     leaving: DemoNode,

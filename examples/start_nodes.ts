@@ -1,5 +1,6 @@
 /**
- * The nodes of `npm start` and their clients. Each node is a process that is controlled through its HTTP API.
+ * Runs the nodes and clients for `npm start`. Each node is a child process, which the demonstration controls
+ * through the node's HTTP API.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { request } from "node:http";
@@ -325,7 +326,7 @@ export class Demo {
 
   /**
    * Polls until `condition` holds, and returns how many ms that took. Rejects after `limitMs`, with an error
-   * that names `what`. The pauses between the polls get longer, because most conditions ask all nodes.
+   * that names `what`. Polling backs off, because a typical `condition` sends a request to every node.
    */
   async until(what: string, limitMs: number, condition: () => Promise<boolean>): Promise<number> {
     const from = performance.now();
@@ -342,8 +343,8 @@ export class Demo {
   }
 
   /**
-   * Returns the node whose packets the node `name` drops, or undefined if `name` drops no packets. Only the
-   * first of the two blocked nodes drops packets, which is enough to block the link between them.
+   * Returns the peer whose packets node `name` must drop, if any. To block a link, only one end needs to drop
+   * packets, so only the first node in `#blocked` does.
    */
   #blockedBy(name: string): string | undefined {
     return this.#blocked[0] === name ? this.#blocked[1] : undefined;

@@ -1,4 +1,4 @@
-/** Streams from one node to a client of another, and measures the memory of both nodes. */
+/** Sends a stream from one node to a client of another node, and measures the memory of both nodes. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { DemoNode } from "./start_nodes.ts";

@@ -28,7 +28,9 @@ export interface UpstashServerOptions {
 
 type Reply = { readonly result: unknown } | { readonly error: string };
 
-/** Rejects when Redis cannot be reached. */
+/**
+ * Starts an HTTP server that speaks Upstash's protocol in front of Redis. Rejects if Redis cannot be reached.
+ */
 export async function startUpstashServer(options: UpstashServerOptions): Promise<Listener> {
   let wasConnected = false;
   const reconnectStrategy = (retries: number, cause: Error): number | Error =>

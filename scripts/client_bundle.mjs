@@ -1,6 +1,6 @@
 /**
- * Bundles the SDK client into one module for browsers. Runs on Bun and uses its bundler. The argument is the
- * path of the file to write. Without it, prints the module.
+ * Bundles the SDK client into one module for browsers. Runs on Bun and uses its bundler. Writes the module to
+ * the path given as the argument, or to standard output if there is no argument.
  */
 import { dirname, join } from "node:path";
 import process from "node:process";

@@ -42,7 +42,7 @@ export const withoutOptions = Object.fromEntries(
 /** Returns the kinds of tests to skip (`brokers`, `browser`). `values` are the options from `parseArgs`. */
 export const leftOut = (values) => Object.keys(VARIABLES).filter((kind) => values[`without-${kind}`]);
 
-/** Returns the environment variables that make tests skip everything that needs `kinds`. */
+/** Returns the environment variables that turn off the given kinds of tests (`brokers`, `browser`). */
 export const withoutEnv = (kinds) => Object.fromEntries(kinds.map((kind) => [VARIABLES[kind], "1"]));
 
 const runs = (program) => spawnSync(program, ["--version"], { stdio: "ignore" }).status === 0;

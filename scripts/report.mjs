@@ -1,5 +1,6 @@
 /**
- * Prints the results of a test run: one line per file, all failures, and tests that are missing on a runtime.
+ * Prints the results of a test run: one line per file, all failures, and the tests that ran on some runtimes
+ * but not on others.
  */
 import process from "node:process";
 import { differences } from "./differences.mjs";
@@ -45,8 +46,8 @@ export function missingNames(results, names) {
   const missing = [];
   for (const file of new Set(results.map((each) => each.file))) {
     if (isMixed(file)) continue;
-    // After a crash or a failed hook, some tests are missing. These tests are not reported, because the
-    // failure was already printed.
+    // Compares only the runs that passed. A crash or a failed hook keeps some tests from running, and that
+    // failure has already been printed.
     const whole = (each) => each.problem === undefined && count(each.tests, "failed") === 0;
     const ran = results.filter((each) => each.file === file && whole(each));
     const all = new Set(ran.flatMap((each) => each.tests.map((test) => test.name)));

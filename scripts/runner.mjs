@@ -1,10 +1,10 @@
 /**
  * Runs test files on the three runtimes. Used by test.mjs and verify.mjs.
  *
- * On Deno and Node, several small files run one after the other in one process, because starting the process and
- * loading `expect` takes longer than most of these files. If such a process hangs or crashes, this is reported
- * for the file that was running, and another process runs the remaining files. Bun starts so fast that each
- * file has a process of its own.
+ * On Deno and Node, one process runs several small files in sequence, because starting a process and loading
+ * `expect` usually takes longer than running a small file. If the process hangs or crashes, the runner
+ * reports the current file as failed and runs the remaining files in a new process. Bun starts so fast that
+ * each file gets its own process.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -15,8 +15,9 @@ import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
 
 /**
- * How many test processes run at once in a full run. Other runs use twice as many: half of them prefer the
- * files that start runtimes themselves (`isMixed`), and half prefer the other files.
+ * How many test processes run at once in a full run. A reduced run has two pools of this size. One pool
+ * begins with the test files that start their own runtimes (`isMixed`), and the second pool begins with the
+ * ordinary test files.
  */
 const JOBS = Math.min(2, availableParallelism());
 /** Maximum number of files that one process runs. */
@@ -96,8 +97,8 @@ const RUNS_ON_ONE = [
 export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
 
 /**
- * Selects from `names` the runtimes on which to run `file`. If the file runs on only one runtime, its path
- * determines which one.
+ * Returns the runtimes on which to run `file`. If one runtime is enough for the file, a hash of the file's
+ * path picks that runtime from `names`.
  */
 function runtimesFor(file, names, { everywhere }) {
   if (isMixed(file)) return ["node"];
@@ -200,7 +201,7 @@ async function runProcess({ files, runtime }, { full, envFor }) {
   });
   clearTimeout(timer);
   if (child.pid !== undefined) {
-    // The process group also contains processes that the test file started and did not end.
+    // Kills any processes that the test file left running.
     killGroup(child.pid);
     groups.delete(child.pid);
     let late;
@@ -235,11 +236,13 @@ function split(files, max) {
 }
 
 /**
- * Runs `files` on the runtimes `names`. Calls `onFile` with the result of each file. With `everywhere`, files
- * that would run on only one runtime run on all of `names`. With `full`, tests run with their full number of
- * rounds. Files that start runtimes themselves then run last and one at a time, because other tests would
- * distort their measurements. Without `full`, they run at the same time as the other files. `envFor(files)`
- * returns or resolves with additional environment variables for a process that runs `files`.
+ * Runs `files` on the runtimes `names`. The options are:
+ * - `onFile`: called with the result of each file.
+ * - `everywhere`: files that normally run on only one runtime run on all of `names`.
+ * - `full`: tests run their full number of rounds. Also, files that start runtimes themselves run last and
+ *   one at a time, so that other tests do not distort their measurements.
+ * - `envFor(files)`: returns additional environment variables for the process that runs `files`. May be
+ *   async.
  */
 export async function runFiles(files, names, options = {}) {
   const { full = false, everywhere = false, envFor = () => ({}), onFile = () => {} } = options;
@@ -249,8 +252,8 @@ export async function runFiles(files, names, options = {}) {
     const max = full || runtime === "bun" ? 1 : FILES_PER_PROCESS_MAX;
     return split(own.filter((file) => !isMixed(file)), max).map((files) => ({ files, runtime }));
   });
-  // Starts the longest lists of files first, so that the run does not end with one long list and idle
-  // processors.
+  // Starts the processes with the most test files first. Otherwise one of them could be left running at the
+  // end while the other CPUs are idle.
   units.sort((a, b) => b.files.length - a.files.length);
   /** Runs files until all `queues` are empty. Prefers the first queue. */
   const drain = async (...queues) => {

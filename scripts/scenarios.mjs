@@ -161,7 +161,7 @@ export const scenarios = {
 const listed = new Set(Object.values(scenarios).flatMap(({ files, reduced }) => reduced ? [] : files));
 const isScaled = (file) => readFileSync(join(root, file), "utf8").includes('/support/scale.ts"');
 
-// This list is computed, so that every case that `npm test` leaves out belongs to a scenario.
+// Collects the shortened test files that no scenario above runs in full, so that no test case is forgotten.
 scenarios.remaining = {
   claim:
     "The tests that npm test shortens, and that no other scenario has, pass with all their cases and rounds.",

@@ -8,8 +8,8 @@ import process from "node:process";
 import { install, root, run, runtimes } from "./install.mjs";
 
 /**
- * One Ctrl-C can reach this process twice, because the terminal sends it and npm forwards it. Signals within
- * this time count as one.
+ * Signals that arrive within this many ms count as one. A single Ctrl-C can reach this process twice: once
+ * from the terminal and once from npm.
  */
 const SAME_SIGNAL_MS = 500;
 

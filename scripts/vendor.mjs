@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 
 /** Our changes to cbor-x, as pairs of old and new code. */
 const PATCHES = [
-  // By default, `TextDecoder` drops a leading byte order mark. cbor-x uses it for long strings.
+  // cbor-x decodes long strings with `TextDecoder`, which drops a leading byte order mark by default.
   ["new TextDecoder;", 'new TextDecoder("utf-8", { ignoreBOM: true });'],
   // The encoder for short strings writes a lone surrogate as invalid UTF-8, which decodes to three characters.
   ["strLength < 64 ||", "strLength < 64 && value.isWellFormed() ||"],

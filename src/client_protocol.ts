@@ -116,7 +116,7 @@ export const CANCEL_REASON_BYTES_MAX = 1_024;
  * limit as a URL.
  */
 const RENEWAL_BYTES_MAX = 16_384;
-/** A message with more bytes than this is announced by a `long` message. */
+/** If a message exceeds this many bytes, a `long` frame announces it first. */
 export const LONG_BYTES = 262_144;
 /** The length of `Request.sender` in bytes. */
 export const SENDER_BYTES = 12;
@@ -146,7 +146,7 @@ export interface StreamHead {
 /** The fields of a `request` frame. */
 export interface Request {
   readonly number: number;
-  /** How long ago the request was first sent, in milliseconds. 0 if it is not repeated. */
+  /** For a retry, the milliseconds since the first attempt was sent. 0 for the first attempt. */
   readonly ageMs: number;
   /** `SENDER_BYTES` random bytes that identify a client. Zeros if the sender is a node. */
   readonly sender: Uint8Array;
@@ -175,7 +175,10 @@ export interface PublicationId {
 
 /** The fields of a `publication` frame before its payload. */
 export interface PublicationHead extends PublicationId {
-  /** Empty for a broadcast or a message to a user. The client emits both as ordinary messages. */
+  /**
+   * The channel's name. Empty if the publication is a broadcast or is addressed to a user; the client then
+   * emits it as an ordinary message.
+   */
   readonly channel: string;
   readonly info: MessageInfo;
 }
@@ -294,7 +297,10 @@ export function encodeReply(number: number, data: string | Uint8Array | Flotilla
   return frame;
 }
 
-/** Returns `reply` if it is short, and otherwise a `too-large` error. Used when a client's outbox is full. */
+/**
+ * Replaces a long reply with a short `too-large` error, to save memory while a client's outbox is full.
+ * Returns a short reply unchanged.
+ */
 export function withoutData(reply: Bytes): Bytes {
   if (reply.byteLength <= SHORT_REPLY_BYTES_MAX) return reply;
   const why = "the request was handled, but the reply is too long while so much data waits for this client";
@@ -316,7 +322,8 @@ export async function replyOf(
   }
   try {
     const returned = handler();
-    // Copies a returned array before any `await`, because the handler may reuse it for the next request.
+    // If the handler returns a Uint8Array, it may reuse the array for the next request. So the array is
+    // copied before any `await`.
     const reply = returned instanceof Uint8Array ? returned : await returned ?? "";
     if (reply instanceof Uint8Array) return new Uint8Array(reply);
     if (typeof reply === "string") return reply;

@@ -100,8 +100,8 @@ export function witnessNode(links: ClusterLinks, options: ResolvedOptions): Witn
 }
 
 /**
- * Returns which nodes must be present to bootstrap a new cluster: a count if `bootstrapExpect` is set,
- * otherwise a list of nodes that excludes the witness.
+ * Returns the condition for bootstrapping a new cluster. If `bootstrapExpect` is set, that many nodes must be
+ * present. Otherwise, all listed nodes except the witness must be present.
  */
 export function expectedNodes(transport: ClusterTransport, options: ResolvedOptions): Expectation {
   const { nodeId: self, nodes, bootstrapExpect: count, witness } = options;
@@ -153,9 +153,8 @@ export function servable(
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       address.usesTls = forNodes.usesTls;
-      // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
-      // actually listens for peers. Any other `nodePort` is kept, because it may be the port of a proxy in
-      // front of this node.
+      // Advertise the port on which this node listens for peers if the option `nodePort` is 0 or the client
+      // port. Keep any other `nodePort`, because it may be the port of a proxy in front of this node.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },

@@ -1,7 +1,7 @@
 /**
  * The parts of a node, for applications that wire them by hand or replace one of them. `createCluster` in the
- * main module does the same in one call. `examples/by_hand.ts` shows the order in which the parts are
- * created.
+ * main module creates and wires all parts in one call. `examples/by_hand.ts` shows the order in which the
+ * parts are created.
  *
  * @module
  */

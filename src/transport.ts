@@ -14,12 +14,13 @@ export type TransportFeature =
   /** No packet is lost, duplicated or reordered while a path is open. */
   | "lossless"
   /**
-   * There can be several paths to a node. The transport does not check which node is at the other end of a
-   * path: see `Path`.
+   * The transport may have several connections (see `Path`) to the same peer. It does not verify the peer's
+   * identity; the link layer does.
    */
   | "paths"
   /**
-   * All paths are private, for example through TLS. By default, the link layer then does not encrypt packets.
+   * The transport protects all its paths from eavesdropping and tampering, for example with TLS. By default,
+   * the link layer does not encrypt packets on a transport with this feature.
    */
   | "private";
 
@@ -39,9 +40,9 @@ export interface Path {
    */
   readonly outbound: boolean;
   /**
-   * Whether a small write waits until the other end has acknowledged the one before it (Nagle's algorithm,
-   * RFC 1122, 4.2.3.4). If so, the link layer adds a ping to every packet. The peer answers at once, so its
-   * TCP ACK is not delayed.
+   * Whether the socket delays a small write until the previous write is acknowledged (Nagle's algorithm, RFC
+   * 1122, 4.2.3.4). If so, the link layer adds a ping to every packet. The peer answers the ping at once, and
+   * the answer carries the TCP ACK that releases the next write.
    */
   readonly holdsSmallWrites: boolean;
   /** Closes the path. `reason` is for the log of the other end. */
@@ -49,13 +50,13 @@ export interface Path {
 }
 
 /**
- * Receives the events of a transport. The transport calls these methods only while it runs: at the earliest
- * in the turn of the event loop after its `start()` has resolved, and never after its `stop()`.
+ * Receives the events of a transport. The transport must not call these methods until the turn of the event
+ * loop after `Transport.start()` has resolved. It must not call them after `Transport.stop()`.
  */
 export interface TransportSink {
   /**
-   * Called for each incoming packet. `from` is the sender's nodeId as far as the transport knows. The sink
-   * may keep and change the bytes.
+   * Called for each incoming packet. `from` is the sender's nodeId, which the transport need not verify. This
+   * method may keep and modify `packet`.
    */
   packet(from: string, packet: Uint8Array<ArrayBuffer>, path?: Path): void;
   /**

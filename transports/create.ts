@@ -68,7 +68,10 @@ export function createTransport(settings: TransportSettings, context: TransportC
   }
 }
 
-/** Over a broker, nodes do not dial each other. The entries of `nodes` only say which nodes are expected. */
+/**
+ * Returns the options for a broker transport. Throws `invalid-option` if an entry of `nodes` has no nodeId.
+ * An address alone is useless, because nodes that use a broker do not dial each other.
+ */
 function brokerOptions(settings: TransportSettings, { nodeId: self }: TransportContext): BrokerOptions {
   const { nodes, clusterName, secret, dev = false } = settings;
   for (const { nodeId, url } of parseNodeList(nodes, { self, addressRequired: false })) {

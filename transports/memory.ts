@@ -28,12 +28,12 @@ export interface MemoryHubOptions {
   readonly clock: Clock;
   /** The random numbers that decide which packets are lost, duplicated or delayed. */
   readonly random: Random;
-  /** The faults between all nodes, unless `setFaults` changes them. Default: none. */
+  /** The network faults to simulate between all nodes. `setFaults` can change them later. Default: none. */
   readonly faults?: Partial<FaultPlan>;
   /**
-   * The features that the transports declare. A `lossless` hub keeps the order of packets and loses them only
-   * in a `cut`; it holds back packets between blocked nodes until `heal()`. Default: `["lossless"]` without
-   * `faults`, else `[]`.
+   * The features that the transports declare. A `lossless` hub delivers packets in order, and only `cut()`
+   * drops them. Packets between blocked nodes wait until `heal()` is called. Default: `[]` if `faults` is
+   * given, otherwise `["lossless"]`.
    */
   readonly features?: readonly ("lossless" | "private")[];
   /** The maximum packet size, in bytes. Default: 262,144. */
@@ -160,7 +160,10 @@ export class MemoryHub {
     return () => void this.#taps.delete(tap);
   }
 
-  /** Delivers `packet` to `to` as if `from` had sent it, without faults and taps. */
+  /**
+   * Delivers `packet` to `to` as if `from` had sent it. Simulated faults do not affect the packet, and
+   * `tap()` listeners do not see it.
+   */
   inject(from: string, to: string, packet: Bytes): void {
     for (const receiver of this.#running.get(to) ?? []) {
       receiver.inbox.add(receiver.inbox.clock.now(), (sink) => sink.packet(from, packet.slice()));
@@ -200,7 +203,7 @@ export class MemoryHub {
     }
   }
 
-  /** Called by each MemoryTransport. Returns how many bytes from `from` to `to` have not left the sender. */
+  /** Returns how many bytes the node `from` has queued for the node `to`. Called by MemoryTransport. */
   queuedBytes(from: string, to: string): number {
     return this.#wires.get(from)?.get(to)?.queuedBytes(this.clock.now()) ?? 0;
   }

@@ -105,7 +105,7 @@ export class Wire {
     this.#freeAtMs = 0;
   }
 
-  /** The arrival time of the latest packet, which may be in the future. Only known in a lossless hub. */
+  /** When the last packet arrived or will arrive. Updated only if the hub is lossless. */
   get lastArrivalMs(): number {
     return this.#lastArrivalMs;
   }

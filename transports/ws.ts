@@ -72,8 +72,8 @@ export interface WsTransportOptions {
   /** Opens sockets. Default: the dialer of the runtime. */
   readonly dialer?: Dialer;
   /**
-   * Looks up host names. Default: the system's lookup. If `dialer` is set, the default is a function that
-   * finds no addresses.
+   * Resolves a host name to its IP addresses. By default, the transport uses the system's resolver, or
+   * resolves no names if `dialer` is set.
    */
   readonly addressesOf?: AddressesOf;
 }
@@ -229,8 +229,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   }
 
   /**
-   * True while the first attempt to reach an address is in progress, and while a verified peer has not yet
-   * sent its peer list.
+   * True if any address is being dialled for the first time, or if any verified peer has not yet sent its
+   * peer list.
    */
   get isDiscovering(): boolean {
     return this.#book.isDialling || this.#table.provenPaths().some(({ hasNamedPeers }) => !hasNamedPeers);
@@ -343,7 +343,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   #found(path: WsPath, nodeId: string): void {
     const loop = this.#loops.get(path);
     const url = path.hello?.url;
-    // Treat the address as unshared if the peer announces it as its own and this node does not.
+    // Several nodes can share an address, for example behind a load balancer. Assume that this address leads
+    // only to the peer if the peer announces it, unless this node announces the same address.
     loop?.found(nodeId, url !== undefined && url !== this.#ownUrl() && url === socketOrigin(loop.url));
   }
 
@@ -352,15 +353,15 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const reached = proven.flatMap(({ nodeId }) => nodeId ?? []);
     return this.#book.listed(reached).map(({ entry, nodeId }) => ({
       entry,
-      // If dialling has found no node at this address, use the peer that announces the address as its own. A
-      // peer that cannot be dialled may still be connected, because it has dialled this node.
+      // This node may be unable to dial `entry` although the peer at that address has connected to this node.
+      // In that case, takes the nodeId of the peer whose hello announces `entry` as its address.
       nodeId: nodeId ?? proven.find(({ hello }) => hello?.url === entry)?.nodeId,
     }));
   }
 
   /**
-   * Records the addresses from a verified peer's hello. Warns if other nodes cannot use the peer's own
-   * address.
+   * Records the addresses in a verified peer's hello. Logs a warning if the peer advertises an address at
+   * which other nodes cannot reach it.
    */
   #learn(path: WsPath): void {
     const { hello } = path;

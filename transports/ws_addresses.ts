@@ -67,7 +67,7 @@ export class AddressBook {
     for (const loop of this.#loops.values()) loop.lost(nodeId);
   }
 
-  /** Called when `loop` has connected this node to itself. */
+  /** Called when the address that `loop` dials has led back to this node. */
   foundSelf(loop: DialLoop): void {
     if (loop.learnt) {
       for (const [url, other] of this.#loops) if (other === loop) this.#own.add(url);
@@ -89,9 +89,9 @@ export class AddressBook {
   }
 
   /**
-   * Returns pairs of a configured address and the node found or expected there, leaving out this node. A
-   * shared address is also paired with every connected node (`reachedIds`), because any of them may be behind
-   * it.
+   * Returns each configured address with the node that was found or is expected there. Omits this node. If
+   * several nodes were found at one address, as with a load balancer, any node may be behind it. That address
+   * is therefore also listed once for each connected node (`reachedIds`).
    */
   listed(reachedIds: readonly string[]): ListedNode[] {
     const configured = [...this.#loops].filter(([, { learnt }]) => !learnt);

@@ -25,13 +25,16 @@ const BACKOFF_MS_MAX = 5_000;
  */
 const WARNING_AFTER_MS = 2_000;
 /**
- * The node at a learnt address may never return, for example because its container was replaced. The retry
- * delay therefore grows with the outage: it is about this fraction of the time since the first failure, up to
- * `LEARNT_PAUSE_MS_MAX`.
+ * The retry delay for an address that was learnt from a peer, as a fraction of the time since the first
+ * failure. The delay keeps growing, up to `LEARNT_PAUSE_MS_MAX`, because the node may be gone for good. For
+ * example, its container may have been replaced.
  */
 const LEARNT_PAUSE_SHARE = 0.1;
 const LEARNT_PAUSE_MS_MAX = 60_000;
-/** The initial delay before redialling a shared address to find more nodes. The delay doubles each time. */
+/**
+ * An address that several nodes share, such as a load balancer's, is redialled to find more nodes. This is
+ * the delay before the first redial. The delay doubles each time.
+ */
 const SEARCH_MS_MIN = 1_000;
 const SEARCH_MS_MAX = 300_000;
 
@@ -157,7 +160,7 @@ export class DialLoop {
     this.#failures = 0;
     this.#backoff.reset();
     if (this.#failureLogged) {
-      this.#dialling.context.logger.info("reached a node's address again", { url: this.url });
+      this.#dialling.context.logger.info("a node's address is reachable again", { url: this.url });
     }
     this.#failureLogged = false;
     this.#state = "resting";
@@ -180,7 +183,7 @@ export class DialLoop {
   }
 
   #dialIn(delayMs: number): void {
-    // The timer of `#search` may still be running.
+    // Cancels any redial that `#search()` has scheduled.
     this.#timer?.cancel();
     this.#state = "waiting";
     this.#timer = this.#dialling.context.clock.timer(delayMs, () => {
@@ -197,8 +200,9 @@ export class DialLoop {
   }
 
   /**
-   * Dials one of the host name's IP addresses, chosen at random. Given the name, the operating system would
-   * always try the addresses in the same order, with this node's own address first (RFC 6724, section 6).
+   * Resolves the host name and dials one of its IP addresses at random. If this node dialled the name itself,
+   * the operating system would always try the addresses in the same order, with this node's own address first
+   * (RFC 6724, section 6).
    */
   async #dialAnyAddress(): Promise<void> {
     const { addressesOf, context: { random } } = this.#dialling;

@@ -31,7 +31,7 @@ export interface Hello {
   readonly peers: readonly (readonly [nodeId: string, url: string])[];
 }
 
-/** Leaves out the last peers if the hello would otherwise be too long. */
+/** Encodes a hello as JSON. Truncates the list of peers if the hello would otherwise be too long. */
 export function encodeHello(hello: Hello): string {
   const { nodeId, instance, url } = hello;
   const head = { flotilla: FORMAT, nodeId, instance, ...(url === undefined ? {} : { url }) };
@@ -45,7 +45,11 @@ export function encodeHello(hello: Hello): string {
   return JSON.stringify({ ...head, peers });
 }
 
-/** @throws FlotillaError `malformed` if `text` is not a valid hello. */
+/**
+ * Parses and validates a peer's hello message.
+ *
+ * @throws FlotillaError `malformed` if `text` is not a valid hello.
+ */
 export function decodeHello(text: string): Hello {
   if (text.length > HELLO_LENGTH_MAX) {
     throw malformed(`its length of ${text.length} exceeds ${HELLO_LENGTH_MAX}`);

@@ -41,7 +41,7 @@ export interface PathHandlers {
   refused(path: WsPath, why: Refusal): void;
   /** Called once, when the path stops sending and receiving. */
   left(path: WsPath, reason: string): void;
-  /** Called after `left`, when the socket has closed completely. */
+  /** Called when the socket has closed completely. `left()` is always called first. */
   closed(path: WsPath): void;
 }
 
@@ -83,8 +83,8 @@ export class WsPath implements Path {
   #open = true;
   #proven = false;
   /**
-   * The latest hello that arrived after the first one but before the peer was verified. It is read after the
-   * verification.
+   * If an unverified peer sends more than one hello, the latest is kept here and parsed once the peer is
+   * verified.
    */
   #laterHello: string | undefined;
 

@@ -68,7 +68,7 @@ export class PathTable {
     return this.#proven.get(nodeId) ?? [...this.#claims.get(nodeId) ?? []].at(-1);
   }
 
-  /** Returns all nodeIds that peers claim. */
+  /** Returns the nodeIds that connected peers have announced as their own, whether verified or not. */
   nodeIds(): string[] {
     return [...this.#claims.keys()];
   }

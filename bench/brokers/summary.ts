@@ -1,4 +1,4 @@
-/** Summarizes the results as a table, and compares them with the aims. */
+/** Summarizes the results as a table, and compares them with the performance targets. */
 import type { Runtime } from "../../test/support/runtimes.ts";
 import type { Round } from "../messages/trial.ts";
 import { median, rounded } from "../support/numbers.ts";
@@ -22,7 +22,7 @@ export interface BrokerResult extends Provenance {
 const RAW_SHARE = 0.8;
 const SOCKET_IO_TIMES = 5;
 const SOCKET_IO = "socket.io redis";
-/** Each contender's baseline: plain ("raw") publish/subscribe through a broker. */
+/** Maps each benchmarked setup to its baseline, which is plain ("raw") publish/subscribe through a broker. */
 const RAW: Readonly<Record<string, string>> = {
   "redis": "raw redis",
   "redis unsealed": "raw redis",
@@ -34,8 +34,8 @@ const RAW: Readonly<Record<string, string>> = {
   "hybrid": "raw rabbitmq",
 };
 /**
- * The contenders that have a throughput aim. Flotilla has no aim where it reaches the broker through an HTTP
- * or WebSocket gateway, because the gateway limits the speed.
+ * The contenders whose throughput is checked against a target. Those that reach the broker through an HTTP or
+ * WebSocket gateway have no target, because the gateway limits their speed.
  */
 const AIMED: readonly string[] = ["redis", "redis unsealed", "rabbitmq", "hybrid"];
 

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- fanout`: measures fan-out, that is one message to many connections of another node, and
+ * `npm run bench -- fanout`: measures fan-out (sending one message to many connections of another node) and
  * compares it with a bare loop that sends to its own sockets. Runs on Node. Options:
  *   --runtimes LIST     runtimes to measure (default: bun,deno,node)
  *   --rounds N          measured rounds (default: 3)

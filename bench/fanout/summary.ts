@@ -1,4 +1,4 @@
-/** Summarizes the results as a table, and compares them with the aims. */
+/** Summarizes the results as a table, and compares them with the performance targets. */
 import { markdownTable, medianOf, medianRatio, met, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Runtime } from "../../test/support/runtimes.ts";
@@ -10,13 +10,13 @@ export interface RuntimeResult extends Provenance {
   /** The machine's load average (1 minute) before the benchmark started. */
   readonly loadBefore: number;
   /**
-   * All rounds, by the number of addressed connections and then by contender. Rounds with the same index are
-   * comparable.
+   * All rounds, keyed by the number of recipients and then by contender. The contenders' rounds with the same
+   * index ran back to back, so they can be compared.
    */
   readonly rounds: Readonly<Record<string, Readonly<Record<Contender, readonly Round[]>>>>;
 }
 
-/** The aim for the delivery rate, as a fraction of the bare loop's rate. */
+/** The target delivery rate, as a fraction of the rate of a plain `send()` loop over local sockets. */
 export const BARE_SHARE_AIM = 0.8;
 
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;

@@ -27,7 +27,8 @@ export interface Round {
   readonly deliveriesPerSecond: number;
   /**
    * The processor time of each process per delivery, in microseconds. `owner` is the process that has the
-   * clients' connections. In the bare loop it also sends the messages, so `sender` is 0.
+   * clients' connections. The baseline (a bare send loop) has no separate sending process, so its `sender` is
+   * 0.
    */
   readonly cpuUs: { readonly sender: number; readonly owner: number; readonly clients: number };
 }

@@ -11,7 +11,7 @@ import { connectRawClients } from "../support/raw_clients.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 
 export interface Order {
-  /** The server's URL, for the clients. Empty for servers. */
+  /** The URL to which the clients connect. Empty if this process is a server. */
   readonly url: string;
   readonly connections: number;
 }

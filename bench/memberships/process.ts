@@ -1,6 +1,6 @@
 /**
- * A node of the benchmark, which `trial.ts` starts as `process.ts ORDER`. ORDER is an `Order` as JSON.
- * Subscribes connections with fake sockets to channels.
+ * One node of the benchmark. It creates connections with fake sockets, and subscribes them to channels.
+ * `trial.ts` starts it as `process.ts ORDER`, where ORDER is an `Order` as JSON.
  */
 import process from "node:process";
 import { createCluster, serve } from "../../mod.ts";

@@ -1,4 +1,4 @@
-/** Summarizes the results as a table, and compares them with the aims. */
+/** Summarizes the results as a table, and compares them with the performance targets. */
 import type { Runtime } from "../../test/support/runtimes.ts";
 import { markdownTable, medianOf, met, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
@@ -18,9 +18,9 @@ export interface RuntimeResult extends Provenance {
   readonly presence: Measured;
 }
 
-/** The aim for a node's memory usage per remote channel member, in bytes. */
+/** The target for a node's memory usage, in bytes per channel member on another node. */
 const MEMBERSHIP_BYTES_AIM = 300;
-/** The aim for joins per second. A join counts once it has been replicated to all nodes. */
+/** The target for joins per second. A join counts once it has been replicated to all nodes. */
 const PER_SECOND_AIM = 50_000;
 
 export function table(results: readonly RuntimeResult[]): string {

@@ -1,4 +1,7 @@
-/** Starts three nodes, each in its own process, and measures the members of many channels. */
+/**
+ * Measures the memory use of channel memberships and the rate of joins on three nodes, each in its own
+ * process.
+ */
 import { ROOT, type Runtime } from "../../test/support/runtimes.ts";
 import type { LiveMemory } from "../support/live_memory.ts";
 import { startOn } from "../support/start.ts";

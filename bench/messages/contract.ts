@@ -1,7 +1,7 @@
 /**
- * The interface of contenders. The benchmark measures messages from one server process (the sender) to
- * clients that are connected to another one (the owner). The sender gets an answer for each message: whether
- * it was delivered.
+ * The interface of the implementations that the benchmark compares (the contenders). One server process (the
+ * sender) sends messages to the clients of a second server process (the owner). For each message, the sender
+ * learns whether it was delivered.
  */
 
 export interface Owner {
@@ -59,7 +59,7 @@ export function connectionIdsOf(count: number): string[] {
   return Array.from({ length: count }, (_, index) => `connection-${index}`);
 }
 
-/** The sender's measurements at full throughput. */
+/** What the sender measures while it sends as fast as possible. */
 export interface ThroughputRun {
   /** How many messages were reported as delivered. */
   readonly messages: number;
@@ -68,7 +68,7 @@ export interface ThroughputRun {
   readonly cpuMs: number;
 }
 
-/** The sender's measurements at a steady pace. */
+/** The sender's measurements from a run that sends messages at a fixed rate. */
 export interface PacedRun {
   readonly messages: number;
   /** The time from calling `send()` until delivery is acknowledged. */
@@ -79,7 +79,7 @@ export interface PacedRun {
 /** The clients' measurements. */
 export interface Reception {
   readonly messages: number;
-  /** The time from the call of `send()` in the sender to the arrival of the message at the client. */
+  /** The median time from the `send()` call until the client receives the message, in ms. */
   readonly arrivalMsP50: number;
   readonly arrivalMsP99: number;
 }

@@ -38,8 +38,8 @@ function rabbitMq(url: string | undefined): Options {
 
 function contender(optionsFor: (setup: Setup) => Options): Contender {
   /**
-   * Adds a cluster name that is unique for these options. The contenders share the brokers, so with the same
-   * name they would form one cluster.
+   * Returns the contender's options with a unique cluster name. Contenders share the brokers, so two
+   * contenders with the same cluster name would merge into one cluster.
    */
   const named = (setup: Setup): Options => {
     const options = optionsFor(setup);

@@ -9,7 +9,7 @@ export interface ProfileOptions {
   readonly sender: Runtime;
   readonly owner: Runtime;
   readonly plan: Plan;
-  /** The folder for the profiles, which can also be opened in a browser's developer tools. */
+  /** The output folder for the CPU profiles. A browser's developer tools can open these files. */
   readonly folder: string;
 }
 

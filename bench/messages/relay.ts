@@ -1,8 +1,8 @@
 /**
- * A minimal hand-written contender for two servers with one WebSocket between them. Sends all messages of one
- * turn of the event loop in one frame, and answers with the number of delivered messages. It handles no
- * failures, limits no queues and does not find out which server has a client, so it shows the minimum cost of
- * sending and answering messages on a runtime.
+ * The benchmark's baseline: a minimal relay between two servers over one WebSocket. The sender puts all
+ * messages of one event loop turn into one frame. The receiver answers with the number of delivered messages.
+ * The relay has no failure handling, queue limits or client lookup, so it shows the minimum cost of sending
+ * and answering messages on a runtime.
  */
 import { type ClientWebSocket, openClientWebSocket } from "../../src/lib/client_websocket.ts";
 import type { Contender } from "./contract.ts";
@@ -19,8 +19,9 @@ export const relay: Contender = {
       },
       message(peer, frame) {
         const count = decodeBatch(frame, (connection, payload) => clients[connection]?.send(payload));
-        // Answer immediately. Otherwise a sender on Deno would delay its next frame by up to 40 ms (Nagle's
-        // algorithm).
+        // Answers immediately, because the answer carries the TCP acknowledgement. A sender on Deno uses
+        // Nagle's algorithm, and would hold back its next frame for up to 40 ms until that acknowledgement
+        // arrives.
         peer.send(encodeCount(count));
       },
     });

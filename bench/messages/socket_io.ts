@@ -1,7 +1,7 @@
 /**
- * Socket.IO with its Redis adapters as a contender. Each message is broadcast to a room that contains only one
- * client, and the client acknowledges it. Only such a broadcast tells a sender on another server whether the
- * message arrived.
+ * Benchmarks Socket.IO with its Redis adapters. Each message is broadcast to a room with one client, and the
+ * client acknowledges the message. Socket.IO has no other way to confirm delivery to a sender on another
+ * server.
  */
 import { io } from "socket.io-client";
 import { type SocketIoServer, startSocketIo } from "../support/socket_io_server.ts";

@@ -1,4 +1,6 @@
-/** Summarizes the results as a table, and compares them with the aims. */
+/**
+ * Summarizes the results as a table, and checks whether Flotilla meets its throughput and latency targets.
+ */
 import { median, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Plan, Round } from "./trial.ts";

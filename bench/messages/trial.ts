@@ -120,8 +120,8 @@ export class Trial implements AsyncDisposable {
   }
 
   /**
-   * Sends a stream of `bytes` bytes and returns its speed in MiB/s. Returns null if the contender has no
-   * streams.
+   * Sends a stream of `bytes` bytes and returns its speed in MiB/s. Returns null if the contender does not
+   * support streams.
    */
   async stream(bytes: number): Promise<number | null> {
     const ms = await this.#sender.ask("stream", bytes) as number | null;

@@ -1,4 +1,4 @@
-/** Summarizes the results as tables, and compares them with the aims. */
+/** Summarizes the results as tables, and compares them with the performance targets. */
 import type { Runtime } from "../../test/support/runtimes.ts";
 import { markdownTable, met, percentile, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
@@ -34,8 +34,8 @@ export interface RaftResults {
 const GAP_P50_AIM_MS = 320;
 const GAP_MAX_AIM_MS = 600;
 /**
- * The aims for proposals per second, without and with storage on disk. For comparison: etcd 3.4 handled 800
- * to 2,300 on a comparable machine, with storage on disk.
+ * The throughput targets in proposals per second: `MEMORY_AIM` with the log in memory, and `STORAGE_AIM` with
+ * the log on disk. On a comparable machine, etcd 3.4 handled 800 to 2,300 with its log on disk.
  */
 const MEMORY_AIM = 20_000;
 const STORAGE_AIM = 2_300;

@@ -83,7 +83,7 @@ export class Trial implements AsyncDisposable {
     return await leader.ask("load", load) as Loaded;
   }
 
-  /** Waits until all nodes are voting members and agree on a leader, and returns its nodeId. */
+  /** Waits until all nodes are voting members and agree on a leader. Returns the leader's nodeId. */
   async settled(): Promise<string> {
     const deadline = Date.now() + LEADER_MS_MAX;
     for (;;) {

@@ -26,8 +26,8 @@ export interface Drop {
   /** When this node finished deleting the stopped node's routes, in milliseconds since the Unix epoch. */
   readonly at: number;
   /**
-   * The longest time for which this node's event loop was blocked. Measured from just before the other node
-   * shuts down until two seconds after this node has deleted the routes.
+   * The longest time for which this node's event loop was blocked. Measured from just before the peer shuts
+   * down until two seconds after this node has deleted the peer's routes.
    */
   readonly longestPauseMs: number;
 }
@@ -77,8 +77,8 @@ await serveCommands(`ws://127.0.0.1:${listener.port}`, {
 });
 
 /**
- * Pads `beginning` to 36 characters. Avoids concatenation, because the engine would keep the concatenated
- * parts in memory (as a rope).
+ * Returns a 36-character id that starts with `beginning`. Avoids string concatenation, because the JavaScript
+ * engine would keep the parts in memory (as a rope).
  */
 function idOf(beginning: string): string {
   const codes: number[] = [];

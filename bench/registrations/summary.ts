@@ -1,10 +1,13 @@
-/** Summarizes the results as tables, and compares them with the aims. */
+/** Summarizes the results as tables, and compares them with the performance targets. */
 import { markdownTable, medianOf, met, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Million, Round, ThreeRuntimes } from "./trial.ts";
 
 export interface ClusterResult extends Provenance {
-  /** The runtimes of the three nodes: `node > bun, deno`, or only `bun` if they are the same. */
+  /**
+   * A label that names the nodes' runtimes. `node > bun, deno` means that the owner of the connections runs
+   * on Node, and its peers on Bun and Deno. `bun` means that all three run on Bun.
+   */
   readonly name: string;
   readonly runtimes: ThreeRuntimes;
   readonly connections: number;

@@ -11,7 +11,7 @@ const MEET_MS_MAX = 10_000;
 /** The runtimes of the three nodes. The first one registers the connections. */
 export type ThreeRuntimes = readonly [Runtime, Runtime, Runtime];
 
-/** The measurements of registering, or unregistering, all connections of a round. */
+/** The measurements of one phase of a round: registering all connections, or unregistering them. */
 export interface Stretch {
   /** Connections per second, timed from the first call until all three nodes have applied every change. */
   readonly perSecond: number;
@@ -30,8 +30,8 @@ export interface Round {
 export interface Million {
   readonly routes: number;
   /**
-   * The time until every node knew all connections. Each node registers a third of them: the first node
-   * alone, then the other two concurrently.
+   * The time until every node knew all connections. The first node registers a third of the connections. Then
+   * the other two nodes register a third each, concurrently.
    */
   readonly seconds: number;
   /** Each node's heap usage per route, in bytes. A node's local connections also count as routes. */
@@ -89,7 +89,8 @@ export async function million(runtimes: ThreeRuntimes, routes: number): Promise<
     Drop[]
   >;
   const left = Date.now();
-  // Await the exit later: the other nodes remove the third node's routes before its process ends.
+  // Stops the third node without waiting for its process to exit. The measurement ends earlier, when the
+  // other two nodes have removed the third node's routes.
   const ended = third[Symbol.asyncDispose]();
   const drops = await hear;
   await ended;

@@ -60,8 +60,8 @@ async function startFlotilla({ name, firstUrl }: ServerOptions): Promise<RoomSer
 }
 
 /**
- * Starts a minimal server that sends each text to its clients in a loop. The first server also forwards the
- * text to the other two servers. Failures are not handled.
+ * Starts a minimal server that loops over its clients to send each message. The first of the three servers
+ * also forwards each message to the other two. Failures are not handled.
  */
 async function startBare({ firstUrl }: ServerOptions): Promise<RoomServer> {
   const clients = new Set<ServerEnd>();

@@ -2,8 +2,8 @@
  * A worker process of the benchmark, which `trial.ts` starts as `process.ts ROLE ORDER`. ROLE is `clients` or
  * the name of a contender, and ORDER is a `ServerOrder` or `ClientsOrder` as JSON.
  *
- * The clients' process decides when the first server publishes. It connects to the server's control port, and
- * each byte that it sends tells the server how many messages to publish in one turn of the event loop.
+ * The `clients` process makes the first server publish by sending bytes to that server's control port. The
+ * value of each byte is the number of messages to publish in one turn of the event loop.
  */
 import { connect, createServer, type Socket } from "node:net";
 import process from "node:process";

@@ -1,4 +1,4 @@
-/** Summarizes the results as a table, and compares them with the aims. */
+/** Summarizes the results as a table, and compares them with the performance targets. */
 import type { Runtime } from "../../test/support/runtimes.ts";
 import { markdownTable, medianOf, medianRatio, met, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
@@ -11,15 +11,15 @@ export interface RuntimeResult extends Provenance {
   /** The machine's load average (1 minute) before the benchmark started. */
   readonly loadBefore: number;
   /**
-   * All rounds, by the number of publications per turn of the event loop, and then by contender. Rounds with
-   * the same index are comparable.
+   * The results, as `rounds[perTurn][contender][index]`. `perTurn` is the number of publications per turn of
+   * the event loop. Rounds with the same index are comparable.
    */
   readonly rounds: Readonly<Record<string, Readonly<Partial<Record<Contender, readonly Round[]>>>>>;
 }
 
 /**
- * The aims for the delivery rate, as fractions of the bare loop's rate. The first applies to single
- * publications, the second to several publications per turn of the event loop.
+ * The target delivery rates, as fractions of the rate of a bare send loop. `BARE_SHARE_AIM` applies to runs
+ * with one publication per turn of the event loop. `BARE_SHARE_AIM_IN_TURNS` applies to runs with several.
  */
 const BARE_SHARE_AIM = 0.9;
 const BARE_SHARE_AIM_IN_TURNS = 1;

@@ -1,6 +1,6 @@
 /**
- * The interface of contenders. The benchmark measures streams from one server process (the source) to a
- * client that is connected to another one (the owner). The source reads chunks of 64 KiB from a
+ * The interface that each benchmarked implementation (contender) provides. One server process (the source)
+ * sends streams to a client of a second server process (the owner). The source reads chunks of 64 KiB from a
  * `ReadableStream`. The measured time ends when the source learns that the owner has sent all data.
  */
 import type { Bytes } from "../../src/lib/bytes.ts";

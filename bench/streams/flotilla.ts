@@ -1,6 +1,6 @@
 /**
- * This library as a contender, once with encryption (`sealed`) and once without. On loopback, the default is
- * no encryption.
+ * Runs Flotilla in the streams benchmark. The contender `sealed` turns on encryption between the nodes, which
+ * is off by default on loopback.
  */
 import { createCluster, serve } from "../../mod.ts";
 import { chunksOf, type Contender, MESSAGE_BYTES, type Owner, type Source } from "./contract.ts";
@@ -26,7 +26,7 @@ export async function ownWithFlotilla(contender: Contender): Promise<Owner> {
   };
 }
 
-/** Starts the source, and waits until it knows all `connectionIds`. */
+/** Starts the node that sends the streams, and waits until it has a route to each of `connectionIds`. */
 export async function sourceWithFlotilla(
   contender: Contender,
   peerUrl: string,

@@ -129,7 +129,7 @@ async function measureMemory(pair: Pair): Promise<PairResult["growth"]> {
         own[contender].push(grown);
         const [source, owner] = [grown.source, grown.owner].map((grew) => Math.round(grew / 1_048_576));
         say(`${pair.source} > ${pair.owner}, ${contender}, ${each.name}: ${source} and ${owner} MiB`);
-        // Skip the other rounds of a slow case: each round takes 15 s, and the results hardly vary.
+        // Run a time-limited case only once: a round takes 15 s, and the results hardly vary.
         if (each.stopAfterMs > 0) number = roundsWanted;
       }
     }

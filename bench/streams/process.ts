@@ -12,9 +12,11 @@ import { type Contender, type Delivery, plainIds, SDK_ID, SMALL_BYTES } from "./
 
 export interface Order {
   readonly contender: Contender;
-  /** The owner's URL, for the source and the clients. Empty for the owner itself. */
+  /**
+   * The URL of the owner process, to which the source and the clients connect. Empty in the owner process.
+   */
   readonly url: string;
-  /** The number of plain clients. One SDK client is connected in addition. */
+  /** The number of clients without the SDK. The benchmark also connects one SDK client. */
   readonly clients: number;
   /** Each client's maximum read rate. 0: unlimited. */
   readonly bytesPerSecond: number;
@@ -32,7 +34,7 @@ export interface StreamOrder {
   readonly messageEveryMs: number;
 }
 
-/** The source's measurements. */
+/** The measurements of the process that sends the streams. */
 export interface Streamed {
   /** The time from the start of the streams until all of them have finished at the source. */
   readonly ms: number;

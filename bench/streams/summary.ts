@@ -1,4 +1,4 @@
-/** Summarizes the results as tables, and compares them with the aims. */
+/** Summarizes the results as tables, and compares them with the performance targets. */
 import { markdownTable, medianOf, medianRatio, met, rounded } from "../support/numbers.ts";
 import type { Provenance } from "../support/results.ts";
 import type { Contender, Delivery } from "./contract.ts";
@@ -6,8 +6,8 @@ import type { Reception } from "./process.ts";
 import type { Growth, Round } from "./trial.ts";
 
 /**
- * A row of the tables: either the relay, or this library with one kind of delivery, with or without
- * encryption.
+ * A row of the result tables. It shows either the baseline (`relay`) or one configuration of this library: a
+ * kind of delivery, with or without encryption.
  */
 export interface Line {
   readonly name: string;
@@ -45,9 +45,12 @@ export const MEMORY_CASES: readonly MemoryCase[] = [
   { name: "chunks, 100 streams", delivery: "chunks", ...FAST, share: 1 / 100, streams: 100 },
 ];
 
-/** All rounds for one runtime pair (source and owner). Rounds with the same index are comparable. */
+/**
+ * The results for one combination of source runtime and owner runtime. The benchmark cases take turns, so
+ * their rounds with the same index ran at about the same time and can be compared.
+ */
 export interface PairResult extends Provenance {
-  /** The runtimes of source and owner: `node > bun`, or only `bun` if they are the same. */
+  /** The runtimes of the sending node and the clients' node: `node > bun`, or just `bun` if both use Bun. */
   readonly pair: string;
   readonly bytes: number;
   /** The machine's load average (1 minute) before the benchmark started. */

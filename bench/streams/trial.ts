@@ -58,7 +58,8 @@ export class Trial implements AsyncDisposable {
     };
     const owning = await run("owner", owner, "");
     const { peerUrl, clientUrl } = owning.ready as Omit<Owner, "stop">;
-    // All contenders have the same clients. They run on Bun, whose sockets use the least processor time.
+    // Every benchmarked system is measured with the same clients. The clients run on Bun, whose sockets use
+    // the least CPU time.
     const reading = await run("clients", "bun", clientUrl);
     const sending = await run("source", source, peerUrl);
     return new Trial(sending, owning, reading, started.move());

@@ -1,6 +1,6 @@
 /**
- * Parses the options of benchmarks. Each function throws an Error that names the option when its value is
- * invalid.
+ * Parses the options of benchmarks. If a value is invalid, each function throws an Error that names the
+ * option.
  */
 import { type Runtime, RUNTIMES } from "../../test/support/runtimes.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Socket.IO with its Redis adapters. Configured for speed within its documented options: only WebSockets, no
- * compression, and a separate channel for answers.
+ * A Socket.IO server with a Redis adapter. It is tuned for speed with documented options: it accepts only
+ * WebSockets, does not compress, and has its own Redis channel for responses from other servers.
  */
 import { createServer } from "node:http";
 import { createAdapter } from "@socket.io/redis-adapter";

@@ -4,7 +4,10 @@ import type { Member } from "./contract.ts";
 
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
-  /** If the person has no connection left, this describes the last connection that left the channel. */
+  /**
+   * The `Member` to report during the grace period and in the `leave` event. At those times, it describes the
+   * person's last connection.
+   */
   member: Member;
   connections: number;
   /** The end of the grace period for reconnecting, in `Clock.now()` milliseconds. */
@@ -14,7 +17,7 @@ interface Person {
 }
 
 interface Place {
-  /** The key of the person to whom the connection belongs. */
+  /** The key in `#people` of the person to whom the connection belongs. */
   readonly person: string;
   readonly member: Member;
 }
@@ -29,13 +32,13 @@ export class Attendance {
   readonly #silentMsOf: (nodeId: string) => number;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
-  /** For each connectionId: the connection's details, and the person to whom it belongs. */
+  /** Maps each connectionId to the connection's `Member` and to a key in `#people`. */
   readonly #places = new Map<string, Place>();
 
   /**
-   * `present` lists the channel's initial members. `emit` is not called for them. If a node has gone down,
-   * `silentMsOf` returns how many milliseconds ago this node last heard from it. That time counts towards
-   * `leaveDelayMs` for the members on the lost node. For all other nodes, `silentMsOf` returns 0.
+   * @param present The channel's initial members. `emit` is not called for them.
+   * @param silentMsOf Returns the time since a failed node was last heard from, in ms, or 0 if the node has
+   * not failed. This time is subtracted from `leaveDelayMs` for that node's members.
    */
   constructor(
     clock: Clock,
@@ -52,9 +55,9 @@ export class Attendance {
   }
 
   /**
-   * Must be called when a connection has joined the channel, and when its details have changed. If the person
-   * is new, `isNews` decides whether `join` is emitted. `isNews` is false while this node is still learning
-   * who the members are.
+   * Must be called when a connection joins the channel or the connection's details change. Emits `join` if
+   * `isNews` is true and the connection's `Person` was not in the channel yet. Pass false for `isNews` while
+   * this node is still loading the channel's existing members.
    */
   present(member: Member, isNews: boolean): void {
     if (this.#came(member) && isNews) this.#emit("join", member);

@@ -40,10 +40,11 @@ export interface ChannelPresence {
 }
 
 /**
- * Tracks audience membership. An audience is a channel (key: `c` + name) or a user (key: `u` + userId).
+ * Tracks which connections belong to each channel and to each user. Both kinds of group are called audiences.
+ * An audience's key is `c` + the channel's name, or `u` + the userId.
  *
- * Two tables are replicated to all nodes. One says which nodes have connections or listeners in an audience.
- * The other lists the members of channels that have `presence` enabled.
+ * Two tables are replicated to all nodes. The subscription table says which nodes have connections or
+ * listeners in an audience. The member table lists the members of channels that have `presence` enabled.
  */
 export class Audiences {
   readonly #clock: Clock;
@@ -98,16 +99,14 @@ export class Audiences {
   }
 
   /**
-   * Runs one step of recounting both replicated tables, like `Directory.verify`. Returns how many stored
-   * counts this step corrected.
+   * Runs one step of checking the counts stored in the subscription and member tables, like
+   * `Directory.verify`. Returns how many counts this step corrected.
    */
   verify(): number {
     return this.#subscriptionClaims.verify() + this.#memberClaims.verify();
   }
 
-  /**
-   * How many times this node had to replace its copy of a peer's table entries, because the copy was wrong.
-   */
+  /** How many times this node has repaired its copy of a peer's subscriptions or channel members. */
   get repairs(): number {
     return this.#replication.stats.repairs + this.#memberReplication.stats.repairs;
   }
@@ -179,8 +178,9 @@ export class Audiences {
   }
 
   /**
-   * Adds a connection of this node to an audience. If the connection is already a member, updates its userId
-   * and, if `newInfo` is given, its `info`. Throws `backpressure` if the connection is in too many channels.
+   * Adds a local connection to an audience (the connections of a channel or of a user). If the connection is
+   * already a member, updates its userId and, if `newInfo` is given, its `info`. Throws `backpressure` if the
+   * connection is in too many channels.
    */
   join(audience: string, connection: LocalConnection, newInfo: string | undefined): void {
     const { connectionId, details, outbox } = connection;
@@ -224,8 +224,9 @@ export class Audiences {
 
   /**
    * Resolves when all connected nodes know that they must send the audience's publications to this node.
-   * Waits even for nodes that are suspected to be down, because they may still be publishing. With presence,
-   * also waits until the members are replicated to every node that is not suspected.
+   * Waits even for nodes that are suspected to be down, because they may still be publishing. For a channel
+   * with `presence`, also waits until every node that is not suspected has received this node's channel
+   * members.
    */
   async confirmed(audience: string): Promise<void> {
     const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;

@@ -73,7 +73,10 @@ export class Channels {
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
-  /** The full outboxes that dropped a notification. Each gets a `missed` frame as soon as it has room. */
+  /**
+   * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
+   * node sends its client a `missed` frame.
+   */
   readonly #lagging = new Set<Outbox>();
 
   /** Registers services with `links`, so it must run before `links` is started. */
@@ -119,7 +122,10 @@ export class Channels {
     return this.#audiences.synced;
   }
 
-  /** Stops waiting for replies from other nodes. Later publications reject with `not-running`. Idempotent. */
+  /**
+   * Stops waiting for replies from other nodes. After this call, attempts to publish reject with
+   * `not-running`. Idempotent.
+   */
   stop(): void {
     this.#publisher.stop();
     this.#requests.stop();
@@ -207,7 +213,8 @@ export class Channels {
         const closing = (await connections()).map(({ connectionId }) =>
           this.#context.router.closeConnection(connectionId, code, reason)
         );
-        // If one node does not answer, still counts the connections that the other nodes have closed.
+        // A node that does not answer must not fail the whole call. The result counts only the connections
+        // that are known to be closed.
         const results = await Promise.allSettled(closing);
         return results.filter((result) => result.status === "fulfilled" && result.value).length;
       },
@@ -219,7 +226,7 @@ export class Channels {
     return this.#memberLists.ofChannel(name);
   }
 
-  /** See `MemberLists.forClient`. */
+  /** Resolves with a channel's members as JSON text for a client. See `MemberLists.forClient`. */
   membersJson(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
     return this.#memberLists.forClient(name, sink, checkWanted);
   }
@@ -375,8 +382,8 @@ export class Channels {
     let denied: number | undefined;
     for (;;) {
       const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
-      // After a `not-found` from the owner, retries only if the connection has been registered again.
-      // Retrying with the same route could loop forever.
+      // `denied` is the stamp of the route whose owner answered `not-found`. Retrying that route could loop
+      // forever, so a retry needs a new registration of the connection, which has a new stamp.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);

@@ -69,30 +69,31 @@ export interface Channel {
    * have read it. Messages that this node publishes to the same channel arrive in the order of the calls.
    * Rejects with `invalid-option`, `too-large`, `aborted` or `not-running`.
    *
-   * A node that has just started first waits until it has discovered its peers. If you pass `timeoutMs` and
+   * Right after startup, the call waits until this node has found its peers. If you pass `timeoutMs` and
    * the wait takes longer, the call sends nothing, and rejects with `timeout`.
    */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**
-   * Subscribes a connection, which may be on any node, until it closes or is removed. When this has resolved,
-   * the connection gets every message that is published from then on. Rejects with `not-found` if no node has
-   * the connection, `backpressure` if it is in too many channels, `invalid-option`, `too-large`, `node-lost`
-   * or `timeout`.
+   * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
+   * call has resolved, the connection gets every later publication. Rejects with `not-found` if no node has
+   * the connection, and with `backpressure` if the connection is in too many channels. May also reject with
+   * `invalid-option`, `too-large`, `node-lost` or `timeout`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also subscribe to the same channel, with `subscribe()` or through the `channels` of its
-   * identity. If `authorize` then denies it the channel, that undoes `add()` too.
+   * identity. If `authorize` refuses that subscription, the one made by `add()` ends too.
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
-   * Ends the subscription of a connection, and its right to publish in the channel. Resolves with false if
+   * Ends a connection's subscription and revokes its right to publish in the channel. Resolves with false if
    * the connection was not subscribed.
    *
-   * This affects only the socket that this node knows of. A client that is reconnecting or moving to another
-   * node may end up subscribed on its new socket, even if this call resolved with true. To keep a client out,
-   * first make `authorize` refuse the subscription, and omit the channel from the `channels` of the client's
-   * identity. A subscription that already exists on the new socket is only removed if you call `remove` again
-   * after this node has learned of the move.
+   * This call can race with a client that is reconnecting or moving to another node. The call may unsubscribe
+   * the old socket and resolve with true, while the client subscribes on its new socket. To end the new
+   * subscription, call `remove` again after this node has learned of the new socket.
+   *
+   * To keep a client out, do two things before you call `remove`: make `authorize` refuse the subscription,
+   * and omit the channel from the `channels` of the client's identity.
    */
   remove(connectionId: string): Promise<boolean>;
   /**

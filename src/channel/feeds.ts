@@ -14,7 +14,10 @@ interface Position {
   event?: { readonly frame: Bytes; readonly next: Position };
 }
 
-/** The events of one channel. Only watchers refer to past events, so an event is freed once all have got it. */
+/**
+ * The events of one channel, as a linked list. The feed keeps only the end of the list, so an event can be
+ * garbage collected once it has been sent to every watcher.
+ */
 interface Feed {
   readonly watchers: Map<ConnectionSink, Watcher>;
   /** The watchers that have been sent every event. */
@@ -39,7 +42,7 @@ export class Feeds {
   readonly #send: (outbox: Outbox, frame: Bytes) => void;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
-  /** The watchers that have unsent events, longest waiting first. */
+  /** The watchers that have unsent events. The watcher that has waited longest comes first. */
   readonly #behind = new Set<Watcher>();
   #framesInTurn = 0;
   #nextTurn: Timer | undefined;

@@ -27,7 +27,8 @@ interface Page {
 
 /**
  * Lists the members of a channel and the connections of a user. For a channel with presence, this node
- * already knows all members. In all other cases it queries the nodes that have any.
+ * already knows all members. For any other channel, and for a user, this node queries the nodes that own the
+ * connections.
  */
 export class MemberLists {
   readonly #nodeId: string;
@@ -58,7 +59,10 @@ export class MemberLists {
     this.#feeds = feeds;
   }
 
-  /** Skips overloaded nodes, so that `User.close()` still closes the connections on all other nodes. */
+  /**
+   * Lists a user's connections. Skips an overloaded node instead of rejecting, so that `User.close()` can
+   * still close the user's connections on the remaining nodes.
+   */
   ofUser(userId: string): Promise<Member[]> {
     return this.#listed(userAudience(userId), "skip");
   }
@@ -83,7 +87,7 @@ export class MemberLists {
     const earlier = this.#encoding;
     const text = earlier.then(() => {
       checkWanted();
-      // The list must not overtake the `join` and `leave` events that it already reflects.
+      // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       this.#feeds.flush(name, sink);
       return JSON.stringify(presence?.members() ?? listed);
     });
@@ -97,9 +101,9 @@ export class MemberLists {
   }
 
   /**
-   * Queries the nodes for a channel's members. Only one query per channel runs at a time, because the replies
-   * to one query per client could overflow the peers' send queues. If a query is already in flight, its
-   * result may miss recent changes, so new callers wait and share the next query.
+   * Queries the nodes for a channel's members. Only one query per channel runs at a time: if every client
+   * started its own query, the replies could overflow the peers' send queues. A query that is already in
+   * flight may miss recent changes, so new callers wait and share the next query.
    */
   #sharedListing(name: string): Promise<Member[]> {
     const listing = this.#listings.get(name);
@@ -110,7 +114,9 @@ export class MemberLists {
     return current;
   }
 
-  /** Lists an audience's connections by querying every node that may have subscribers. */
+  /**
+   * Lists the connections of a channel or user (`audience`). Queries every node that may have some of them.
+   */
   async #listed(audience: string, onOverload: "skip" | "reject"): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();

@@ -2,8 +2,8 @@ import { CONTROL, type Session } from "../link/contract.ts";
 import { MEMBERS_PORT } from "./contract.ts";
 
 /**
- * A one-byte frame that tells a peer: "I had already joined the cluster when our session began." It shares
- * `MEMBERS_PORT` with replication frames, whose first byte is always lower.
+ * A one-byte frame that tells a peer: "I had already joined the cluster when our session began." Replication
+ * frames use the same port (`MEMBERS_PORT`), but never start with this byte.
  */
 const ALREADY_JOINED = 255;
 
@@ -11,9 +11,9 @@ const ALREADY_JOINED = 255;
 const UNREACHABLE_MAX = 1_000;
 
 /**
- * Detects the end of a network partition, during which this node may have missed a peer's publications.
- * There are two cases:
- * - Both nodes were already serving clients when they connected.
+ * Detects the end of a network partition, during which this node may have missed a peer's publications. A new
+ * session with a peer counts as the end of a partition in two cases:
+ * - Both nodes were already serving clients before the session began.
  * - The peer timed out and has restarted since. Its old process may have kept publishing after the timeout.
  */
 export class Partitions {

@@ -65,8 +65,8 @@ export class Presence {
   }
 
   /**
-   * Removes a local connection from the channel's members. With `isFinal`, the nodes do not wait for the
-   * client to reconnect.
+   * Removes a local connection from the channel's members. If `isFinal` is set, all nodes skip the grace
+   * period (`leaveDelayMs`) that normally delays the `leave` event.
    */
   remove(channel: string, { connectionId }: Subscription, isFinal: boolean): void {
     const id = channel + SEPARATOR + connectionId;
@@ -76,8 +76,8 @@ export class Presence {
 
   /**
    * Returns the members of a channel. While the channel has `join` or `leave` listeners, the list includes
-   * members that have disconnected within the grace period (`leaveDelayMs`). No `join` is emitted when such a
-   * member reconnects, so the caller would otherwise never learn of it.
+   * disconnected members whose grace period (`leaveDelayMs`) is still running. These members reconnect
+   * without a `join` event, so the list is the caller's only way to learn of them.
    */
   members(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
@@ -142,8 +142,8 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // If two nodes list the member, the client has moved, and `LEFT` comes from its old node. Ignore it: the
-    // old node is about to delete its entry, which leaves only the new node's entry.
+    // If two nodes list the member, the member has moved, and `LEFT` comes from the old node. Ignore `LEFT`:
+    // the old node is about to delete its entry, and only the new node's entry will remain.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);
@@ -181,7 +181,7 @@ function withId(ids: Ids = [], id: string): Ids {
   return ids.length < ARRAY_LENGTH_MAX ? ids.concat(id) : new Set(ids).add(id);
 }
 
-/** Returns undefined instead of an empty list. */
+/** Returns `ids` without `id`, or undefined if no id remains. A Set is modified in place. */
 function withoutId(ids: Ids = [], id: string): Ids | undefined {
   if (!(ids instanceof Set)) {
     const others = ids.filter((each) => each !== id);

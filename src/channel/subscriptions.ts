@@ -24,11 +24,11 @@ export interface Subscription {
 
 interface Audience {
   readonly subscriptions: Map<Outbox, Subscription>;
-  /** The number of in-process listeners for the audience. */
+  /** The number of in-process listeners for this channel or user. */
   listeners: number;
   /**
-   * A position in the change log of `claims`. A peer that has applied the log up to here knows that this node
-   * subscribes to the audience.
+   * A position in the change log of `claims`. Once a peer has applied the log up to this position, it knows
+   * that this node subscribes to the audience.
    */
   readonly change: number;
 }
@@ -41,7 +41,7 @@ export class Subscriptions {
   readonly #claims: Claims;
   readonly #clock: Clock;
   readonly #audiences = new Map<string, Audience>();
-  /** The audiences to which each connection belongs. */
+  /** The audiences (channels and users) to which each connection belongs. */
   readonly #ofConnection = new Map<Outbox, Set<string>>();
   readonly #empty = new Map<string, Deadline<string>>();
   readonly #lingering: Deadlines<string>;
@@ -66,8 +66,9 @@ export class Subscriptions {
   }
 
   /**
-   * Returns how far a peer must have applied the change log of `claims` to know that this node subscribes to
-   * the audience. Returns 0 if the audience has no local connections or listeners.
+   * Returns a sequence number in the change log of `claims`. A peer that has applied the log up to that
+   * number knows that this node subscribes to the audience (a channel or a user). Returns 0 if the audience
+   * has no local connections or listeners.
    */
   changeOf(name: string): number {
     return this.#audiences.get(name)?.change ?? 0;
@@ -77,7 +78,7 @@ export class Subscriptions {
     return this.#audiences.get(name)?.subscriptions.get(outbox);
   }
 
-  /** Returns the audiences to which a connection belongs. */
+  /** Returns the audiences (channels and users) to which a connection is subscribed. */
   audiencesOf(outbox: Outbox): ReadonlySet<string> {
     return this.#ofConnection.get(outbox) ?? new Set();
   }
@@ -104,12 +105,14 @@ export class Subscriptions {
     return subscription;
   }
 
-  /** Whether the audience has a listener in this process. */
+  /** Whether code in this process has a listener for `name`, added with `listen()`. */
   isHeard(name: string): boolean {
     return (this.#audiences.get(name)?.listeners ?? 0) > 0;
   }
 
-  /** Adds an in-process listener to the audience. Returns a function that removes it. */
+  /**
+   * Counts one more in-process listener for the channel or user `name`. Returns a function that undoes this.
+   */
   listen(name: string): () => void {
     const audience = this.#audience(name);
     audience.listeners++;

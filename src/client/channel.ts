@@ -83,8 +83,8 @@ export class Channel implements ClientChannel {
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
-    // The node checks names, but encoding as UTF-8 hides two mistakes: a value such as null becomes the text
-    // "null", and a lone surrogate becomes U+FFFD.
+    // The node validates the channel name, but cannot detect these two mistakes after UTF-8 encoding: a
+    // non-string such as null becomes the text "null", and a lone surrogate becomes U+FFFD.
     this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
@@ -105,8 +105,8 @@ export class Channel implements ClientChannel {
 
   async unsubscribe(): Promise<void> {
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
-    // Asks the node even if `subscribe()` was never called, because a server may have subscribed the client.
-    // If there is no connection, there is no subscription to end either.
+    // Sends the unsubscribe request even if `subscribe()` was never called, because a server may have
+    // subscribed the client. A disconnected client has no subscription to end.
     await this.#leave();
   }
 
@@ -120,14 +120,15 @@ export class Channel implements ClientChannel {
   }
 
   async members(): Promise<Member[]> {
-    // The list may already be out of date when the `await` below resumes, so the events that arrive meanwhile
-    // are applied to it. `changes` holds the latest event per user or anonymous connection: the member for
-    // `join`, null for `leave`.
+    // Members may join or leave while this method awaits the list, so it records those events and applies
+    // them to the list afterwards. `changes` holds the latest event per user or anonymous connection: the
+    // member for `join`, null for `leave`.
     const changes = new Map<string, Member | null>();
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
       this.#events.on("leave", (member) => changes.set(personOf(member), null)),
-      // After a reconnect the client asks for the list again, so it discards the old connection's events.
+      // After a reconnect, the client requests the member list again. The new list already reflects the
+      // changes collected so far.
       this.#events.on("connected", () => changes.clear()),
     ];
     try {
@@ -179,12 +180,13 @@ export class Channel implements ClientChannel {
       if (isNew) this.#events.emit("subscribed", { recovered: false });
     } catch (thrown) {
       const error = thrown as FlotillaError;
-      // `node-lost` needs no retry here, because every reconnect subscribes again.
+      // `node-lost` needs no retry here, because the client resubscribes whenever it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else {
-        // A newer subscribe request has been sent and may still succeed, so unsubscribe to undo it.
+        // This request has failed, but a newer subscribe request may still succeed. Unsubscribe, so that the
+        // node does not keep a subscription that the client has given up.
         if (number < this.#lastNumber) void this.#leave();
         this.#removed(error);
       }
@@ -224,8 +226,8 @@ export class Channel implements ClientChannel {
 
   #removed(error: FlotillaError): void {
     this.#end(error);
-    // Once the client has closed for good, every `subscribe()` fails at once. A `removed` listener that
-    // resubscribes would then loop for ever.
+    // Does not emit `removed` after the client has closed for good. Otherwise, a listener that resubscribes
+    // would loop for ever, because each `subscribe()` would fail at once and emit `removed` again.
     if (!this.#hasClientEnded) this.#events.emit("removed", error);
   }
 

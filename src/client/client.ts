@@ -326,7 +326,8 @@ export class Client implements FlotillaClient {
 
   /** Schedules a reconnect attempt. `reason` says why the client is disconnected. */
   #tryLater(delayMs: number, reason: string): void {
-    // A listener of `disconnect` or `reconnecting` may call `close()` or `reconnect()`.
+    // This attempt is obsolete if a listener of `disconnect` or `reconnecting` has called `close()` or
+    // `reconnect()`.
     const isObsolete = (): boolean => this.#ended || this.#attempt !== undefined;
     if (isObsolete()) return;
     const attempt = ++this.#attempts;
@@ -370,10 +371,11 @@ export class Client implements FlotillaClient {
   }
 
   /**
-   * Must be called after each change of the network. Without a connection, the client tries to reconnect at
-   * once if a node may be reachable. With a connection, it checks whether the node still answers. If this
-   * machine is offline and the node is on another machine, the client drops the connection without a check,
-   * because the socket would stay open for a long time.
+   * Must be called after each network change.
+   * - A disconnected client tries to reconnect at once, if any node may be reachable.
+   * - A connected client checks whether its node still answers.
+   * - If this machine is offline and the node is remote, the client skips that check and drops the
+   *   connection. Otherwise, the dead socket would stay open for a long time.
    */
   #networkChanged(): void {
     if (this.#connection === undefined) {
@@ -407,7 +409,10 @@ export class Client implements FlotillaClient {
   }
 }
 
-/** Returns a function that sends `data`. Copies bytes now, because the application may change them later. */
+/**
+ * Returns a function that sends `data`. Binary data are copied at once, because the application may change
+ * them before they are sent.
+ */
 function sendingOf(data: string | Uint8Array): Send {
   const frame = typeof data === "string" ? data : encodeMessage(data);
   return (connection) => connection.send(frame);

@@ -100,8 +100,8 @@ export interface ConnectOptions {
 }
 
 /**
- * The argument of `ConnectOptions.onConnect`. Messages sent through this object go out at once, while those
- * sent through the client wait until `onConnect` has finished.
+ * The argument of `ConnectOptions.onConnect`. This object sends messages immediately. Messages sent through
+ * the `FlotillaClient` wait until `onConnect` has finished.
  */
 export type NewConnection = Pick<FlotillaClient, "connectionId" | "nodeId" | "request"> & {
   /** Sends one message. Returns false, and does not send the message, if the connection has ended. */
@@ -115,7 +115,7 @@ export interface RequestOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** How a connection, or a client, ended. */
+/** Describes why a client or one of its connections closed. */
 export interface ClientClose {
   /** A WebSocket close code. 1006: the connection closed abnormally. 1002: the node violated the protocol. */
   readonly code: number;
@@ -132,8 +132,8 @@ export interface ClientEvents {
    */
   readonly message: string | Bytes;
   /**
-   * A stream begins. If there is no listener, the client cancels the stream. Listeners should cancel streams
-   * that they do not read.
+   * A stream has begun. If this event has no listener, the client cancels the stream. A listener should
+   * cancel any stream that it does not read.
    */
   readonly stream: IncomingStream;
   /** The connection is lost. The client will reconnect. */
@@ -172,8 +172,8 @@ export interface FlotillaClient extends AsyncDisposable {
    */
   send(data: string | Uint8Array): boolean;
   /**
-   * Sends one message and resolves with its outcome: `acknowledged` if the server's `onMessage` has handled
-   * the message, and otherwise the error code with which `request()` would reject.
+   * Sends one message and resolves with `acknowledged` once the server's `onMessage` has handled it. On
+   * failure, resolves with one of the error codes listed for `request()`.
    */
   send(
     data: string | Uint8Array,
@@ -191,8 +191,8 @@ export interface FlotillaClient extends AsyncDisposable {
    *   handled.
    * - `timeout`, `aborted`: there was no reply in time. The request may have been handled.
    * - `handler-failed`: the server's handler threw an error, which only the server logs
-   * - `too-large`: the request is longer than the node accepts, or the reply is long and too much data
-   *   already waits for this client. In the second case, the request was handled.
+   * - `too-large`: either the request exceeds the node's size limit, or the node handled the request but
+   *   dropped a long reply because its queue for this client was full
    * - `unsupported`: the server has no `onRequest`
    * - `backpressure`: the request was not sent, because too much data is waiting or the client has ended
    */
@@ -317,7 +317,8 @@ export interface IncomingStream {
    */
   onProgress(listener: (progress: IncomingProgress) => void): Unsubscribe;
   /**
-   * Yields the current progress, and again after each change. A slow consumer only gets the latest progress.
+   * Yields the current progress first, and then the new progress after each change. A slow consumer only gets
+   * the latest progress.
    */
   watchProgress(): AsyncIterableIterator<IncomingProgress>;
   /** Reads the whole stream. Rejects with the error of `readable`. */

@@ -21,7 +21,10 @@ export class Dialler {
   #home = 0;
   readonly #settings: ClientSettings;
   #redirect: URL | undefined;
-  /** The number of redirects since the last stable connection. Resets when the limit is exceeded. */
+  /**
+   * The number of redirects since the last stable connection. Goes back to 0 instead of exceeding
+   * `REDIRECTS_MAX`.
+   */
   #redirects = 0;
 
   constructor(homes: readonly URL[], settings: ClientSettings) {
@@ -40,7 +43,10 @@ export class Dialler {
     return mayFollow;
   }
 
-  /** False if this machine is offline and none of the configured URLs is a loopback address. */
+  /**
+   * Whether a configured URL may be reachable. While this machine is offline, only loopback URLs are
+   * reachable.
+   */
   get isAnyHomeReachable(): boolean {
     return this.#homes.some(isReachable);
   }

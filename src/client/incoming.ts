@@ -14,13 +14,13 @@ import type { ClientSettings, IncomingProgress, IncomingStream } from "./contrac
  */
 const CREDIT_BYTES = 131_072;
 /**
- * A credit is also sent at once after this many chunks, because each chunk has an overhead that counts
- * against the sender's window.
+ * The client also sends a credit after this many chunks. Each chunk takes a fixed overhead from the sender's
+ * window, so tiny chunks could fill the window before they add up to `CREDIT_BYTES`.
  */
 const CREDIT_CHUNKS = 1_024;
 /**
- * A read also triggers a credit if none was sent for this many milliseconds. Otherwise the node would mistake
- * a slow reader for a stalled one and end the stream.
+ * When the application reads a chunk, a credit is sent if the last credit is this many milliseconds old.
+ * Without these credits, the node would mistake a slow reader for a stalled one and end the stream.
  */
 const CREDIT_MS = 1_000;
 
@@ -223,7 +223,8 @@ export class Incoming implements IncomingStream {
       this.#promptUntil = now + PROMPT_SLOT_MS;
       this.#promptCredits = 0;
     }
-    // Waits for a microtask, so that one credit covers all chunks that the socket delivers together.
+    // Sends the flow-control credit in a microtask, so that chunks that arrive together need only one credit
+    // frame.
     if (++this.#promptCredits <= PROMPT_CREDITS_MAX) queueMicrotask(give);
     else this.#settings.clock.timer(LATE_CREDIT_MS, give);
   }

@@ -1,6 +1,4 @@
-/**
- * Finds out whether this machine is online. Only browsers know that; on other runtimes, it counts as online.
- */
+/** Finds out whether this machine is online. Outside browsers, the machine is always assumed to be online. */
 import type { Unsubscribe } from "../lib/events.ts";
 import { isLoopback } from "../lib/loopback.ts";
 
@@ -21,8 +19,8 @@ export function isReachable({ hostname }: URL): boolean {
 }
 
 /**
- * Calls `changed` whenever the machine goes offline or online, and when a page is shown or hidden: the machine
- * may have slept, or changed its network, while the page was hidden.
+ * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown or hidden,
+ * because the machine may sleep or switch networks while the page is hidden.
  */
 export function onNetworkChange(changed: () => void): Unsubscribe {
   if (browser.navigator?.onLine === undefined || browser.addEventListener === undefined) return () => {};

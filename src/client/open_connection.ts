@@ -8,10 +8,12 @@ import type { ClientClose, ClientSettings, WebSocketConstructor } from "./contra
 import { ServerConnection } from "./server_connection.ts";
 
 /**
- * Opens a WebSocket and waits for the node's `hello` frame. The caller must call `start()` on the result.
- * `complete` resolves with the URL to open: `url` plus the parameters from the application's `query`
- * function. Rejects with the same errors as `connect()`, and then leaves no socket open. Error messages show
- * `url` without its query, because the query may contain credentials.
+ * Opens a WebSocket and waits for the node's `hello` frame. The caller must call `start()` on the result. On
+ * failure, closes the socket and rejects with the same errors as `connect()`.
+ *
+ * The parameter `complete` is a promise of the URL to open: `url` plus the query parameters from the
+ * application's `query` function. Error messages show `url` without its query, because the query may contain
+ * credentials.
  */
 export function openConnection(
   url: URL,

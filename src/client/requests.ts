@@ -7,8 +7,8 @@ import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
 /**
- * The maximum number of pending requests. Requests that are tied to one connection (`isOnce`), such as
- * subscribe requests, have twice this limit, so that a backlog cannot keep the client from resubscribing.
+ * The client refuses new requests when this many are pending. It accepts `isOnce` requests, such as subscribe
+ * requests, until twice as many are pending. A backlog therefore cannot keep the client from resubscribing.
  */
 const REQUESTS_MAX = 10_000;
 
@@ -33,8 +33,8 @@ export class Requests {
   }
 
   /**
-   * Makes a request and resolves with its reply. `post(send)` must either call `send` now or queue it for the
-   * next connection, and return false if it can do neither.
+   * Makes a request and resolves with its reply. The callback `post` must call `send` now, or queue `send`
+   * until the client has reconnected. If `post` can do neither, it must return false.
    */
   ask(
     topic: number,
@@ -120,8 +120,8 @@ export class Requests {
   }
 
   /**
-   * Rejects the non-repeatable (`isOnce`) requests that were sent on `connection`. Without `connection`,
-   * rejects all requests.
+   * Rejects the requests that were sent on `connection` and must not be retried (`isOnce`). If `connection`
+   * is omitted, rejects all pending requests.
    */
   end(connection?: ServerConnection): void {
     for (const { isOnce, connection: own, settle } of [...this.#pending.values()]) {

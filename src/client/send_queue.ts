@@ -7,7 +7,7 @@ const MESSAGE_OVERHEAD_BYTES = 64;
 /** Sends one message. Returns false, and sends nothing, if the connection is not open. */
 export type Send = (connection: ServerConnection) => boolean;
 
-/** Messages and requests that wait for a connection, in order, up to `bytesMax` bytes. */
+/** Queues messages and requests in order while the client is disconnected. Holds up to `bytesMax` bytes. */
 export class SendQueue {
   readonly #bytesMax: number;
   #waiting: { readonly send: Send; readonly bytes: number }[] = [];

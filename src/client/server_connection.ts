@@ -51,8 +51,8 @@ export class ServerConnection implements StreamFeedback {
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
-   * Whether `onConnect` has finished. Until then, replies are delivered at once, because `onConnect` may be
-   * waiting for one. Afterwards they never overtake earlier events.
+   * Whether `onConnect` has finished. While `onConnect` runs, it may be waiting for a reply, so replies
+   * overtake queued events. Afterwards, replies and events are delivered in order of arrival.
    */
   inUse = false;
   readonly #messageBytesMax: number;
@@ -255,9 +255,9 @@ export class ServerConnection implements StreamFeedback {
     try {
       this.#socket.send(encodeRenewal(await this.#settings.query?.() ?? {}));
     } catch {
-      // The application's `query` function has failed. The node will ask for the credentials again. If the
-      // client never sends them, the node closes the connection, and the attempt to reconnect reports the
-      // error.
+      // The application's `query` function has failed. The error can be ignored here, because the node will
+      // ask for the credentials again. If `query` keeps failing, the node closes the connection. The client
+      // then calls `query` to reconnect, and reports the error at that point.
     }
   }
 

@@ -11,7 +11,10 @@ const LOOKS = 2;
 /** The slowest transfer rate tolerated for a long message, in bytes per millisecond (256 kbit/s). */
 const SLOW_BYTES_PER_MS = 32;
 
-/** Notices that the node can no longer be reached, although the socket is still open. See `lib/heartbeat.ts`. */
+/**
+ * Detects a dead connection: the socket is still open, but the node no longer responds. See
+ * `lib/heartbeat.ts`.
+ */
 export class SilenceWatch {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
@@ -61,8 +64,8 @@ export class SilenceWatch {
 
   #look(): void {
     const { bufferedBytes } = this.#socket;
-    // If the socket has sent some of the buffered bytes, the node is still reading earlier messages. So it is
-    // alive, even if the ping behind these messages has not reached it yet.
+    // If the send buffer has shrunk, the node is reading this client's messages. The node is therefore alive,
+    // even if the ping is still queued behind those messages.
     if (bufferedBytes < this.#bufferedBytes) this.heard();
     this.#bufferedBytes = bufferedBytes;
     const pingMs = this.#timeoutMs * CLIENT_PING_SHARE;

@@ -65,7 +65,7 @@ export interface DrainProgress {
   readonly left: number;
   /** The number of clients that have arrived on other nodes so far. */
   readonly moved: number;
-  /** The number of clients in the latest batch. */
+  /** The number of clients that this node redirected in the latest batch. */
   readonly batch: number;
   /** How long this node waited for the batch's clients to reconnect to other nodes, in milliseconds. */
   readonly ms: number;
@@ -74,7 +74,7 @@ export interface DrainProgress {
 /** A batch of clients that a leaving node redirected to other nodes. */
 export interface DrainBatch {
   readonly size: number;
-  /** The number of clients of this batch that arrived on other nodes before the next batch was sent. */
+  /** How many clients of this batch had reconnected to other nodes before the next batch was redirected. */
   readonly arrived: number;
   readonly ms: number;
 }
@@ -108,7 +108,7 @@ export interface DrainOptions {
    * clients are redirected at once, as with `force`.
    */
   readonly deadlineMs?: number | undefined;
-  /** Aborting this signal redirects the remaining clients at once, like a second call with `force`. */
+  /** Aborting this signal redirects the remaining clients at once, as `force` does. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -141,8 +141,8 @@ export interface ClusterView {
   readonly term: number | null;
   readonly commitIndex: number | null;
   /**
-   * The state of Raft. `status` is `on` while a leader is known; otherwise `reason` explains why there is
-   * none.
+   * The state of Raft. `status` is `on` while this node knows a leader. If it knows no leader, `reason` says
+   * why.
    */
   readonly raft: Pick<RaftView, "status" | "reason" | "storageFault" | "members">;
   /**
@@ -158,8 +158,8 @@ export interface ClusterStats {
   /** The current number of connections of each node, by nodeId. */
   readonly connections: Readonly<Record<string, number>>;
   /**
-   * How many times each outcome occurred. Counts all messages that this node was asked to deliver; a message
-   * to ten connections counts as ten.
+   * The number of messages that this node was asked to deliver, by outcome. A message to ten connections
+   * counts as ten.
    */
   readonly routed: Readonly<Record<Outcome, number>>;
   /** How many messages and bytes this node has handed to the sockets of its clients. */
@@ -208,15 +208,16 @@ export interface Cluster {
   /** Starts this node. Does not wait for other nodes: see `ready`. */
   start(): Promise<void>;
   /**
-   * Redirects the clients to other nodes in batches (close code 1001), waits for open streams and for messages
-   * that `onMessage` is still handling, and stops.
-   * Idempotent: every call returns the same report. Rejects with `invalid-option`.
+   * Stops this node gracefully. First redirects the clients to other nodes in batches (close code 1001), and
+   * waits for open streams and running `onMessage` handlers to finish. Idempotent: every call returns the
+   * same report. Rejects with `invalid-option` if an option is invalid.
    */
   shutdown(options?: DrainOptions): Promise<DrainReport>;
   /**
-   * Moves the clients to the other nodes, and sends new clients there too, until `undrain()`. The node keeps
-   * running. A client that is receiving a stream is moved when the stream ends, or at the deadline. Resolves
-   * when all clients have been moved. Rejects with `invalid-option` or `not-running`.
+   * Moves the clients to the other nodes, and redirects new clients until `undrain()` is called. The node
+   * keeps running. A client that is receiving a stream is moved when the stream ends, or after `deadlineMs`.
+   * Resolves when all clients have been moved. Rejects with `invalid-option` if an option is invalid, and
+   * with `not-running` if the node is not running.
    */
   drain(options?: DrainOptions): Promise<DrainReport>;
   /**
@@ -337,12 +338,12 @@ export interface Cluster {
   ): Promise<string | Bytes>;
   /**
    * Sends a request to this node and all connected peers. Resolves with the reply or the error of each node,
-   * by nodeId. Rejects with `invalid-option` or `not-running`. Each node gets these requests in the order of the
-   * calls, but a later `requestNode()` may overtake them.
+   * by nodeId. Rejects with `invalid-option` or `not-running`. Each node gets these requests in the order of
+   * the calls, but a request from a later `requestNode()` may arrive first.
    *
-   * A node that has just started first waits until it has discovered its peers (see `ready`). If `timeoutMs`
-   * or `signal` ends this wait, the call sends nothing, and rejects with `timeout` or `aborted`. Without
-   * `timeoutMs`, the default deadline counts from the end of the wait.
+   * Right after startup, the call waits until this node has discovered its peers (see `ready`). If
+   * `timeoutMs` or `signal` ends this wait, the call sends nothing, and rejects with `timeout` or `aborted`.
+   * Without `timeoutMs`, the default deadline counts from the end of the wait.
    */
   requestNodes(
     name: string,
@@ -350,9 +351,10 @@ export interface Cluster {
     options?: NodeRequestOptions,
   ): Promise<Map<string, string | Bytes | FlotillaError>>;
   /**
-   * Sends everything that `source` yields to one connection. Resolves with true if all of it arrived. Rejects
-   * with `too-large` if the client can only receive the stream as one message, and the stream is too long for
-   * that: then use `delivery: "chunks"`. See `ClusterStreams.deliverStream()`.
+   * Streams the data from `source` to one connection. Resolves with true if all the data arrived.
+   *
+   * Rejects with `too-large` if the client must receive the stream as a single message and the stream does
+   * not fit into one. To avoid this error, use `delivery: "chunks"`. See `ClusterStreams.deliverStream()`.
    */
   routeStream(
     connectionId: string,
@@ -419,15 +421,17 @@ export interface Cluster {
   /** The latest Raft term that this node knows; 0 while it belongs to no Raft cluster. */
   readonly term: number;
   /**
-   * Makes `nodeId` the leader, or by default the most suitable node. Rejects with `not-found` or `timeout`.
+   * Makes `nodeId` the leader. If `nodeId` is omitted, chooses the most suitable node. Rejects with
+   * `not-found` or `timeout`.
    */
   transferLeadership(nodeId?: string, options?: WaitOptions): Promise<void>;
   /**
-   * Removes a node from the Raft members until it starts again. Rejects with `not-found` or `timeout`.
+   * Removes a node from the Raft members. The node can join again when it is restarted. Rejects with
+   * `not-found` or `timeout`.
    *
-   * If there is no leader because the witness does not vote, you can remove the witness. The remaining nodes
-   * then elect a leader and continue with the log entries that they have. Entries that only an absent node
-   * has are lost, so first make sure that no such entries exist.
+   * If the cluster cannot elect a leader because the witness does not vote, you can remove the witness. The
+   * running nodes then elect a leader and continue with their own logs. Log entries that exist only on an
+   * unreachable node are lost, so first make sure that there are none.
    */
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
   /** The cluster as this node sees it. */

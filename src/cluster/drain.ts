@@ -21,12 +21,15 @@ const ANNOUNCE_MS_MAX = 1_000;
 /** The maximum time to wait for a leadership transfer. */
 const HAND_OVER_MS_MAX = 2_000;
 /**
- * This many milliseconds before the deadline, the drain starts to move even clients with unanswered requests.
+ * This many milliseconds before the deadline, the drain stops waiting for clients' unanswered requests and
+ * moves these clients anyway.
  */
 const LAST_CALL_MS = 2_000;
 /** Milliseconds between two checks of which clients have reconnected to other nodes. */
 const CHECK_MS = 20;
-/** The drain gives up waiting if no client has arrived on another node for this long, in milliseconds. */
+/**
+ * The drain stops waiting for redirected clients if none has reconnected to another node for this many ms.
+ */
 const PATIENCE_MS = 5_000;
 
 /** The default of `DrainOptions.deadlineMs`. */
@@ -87,8 +90,8 @@ export class Drain {
   /** The number of redirected clients without a stable id that have not reconnected yet. */
   #anonymous = 0;
   /**
-   * Each target node's connection count at the last check. An increase means that clients have connected to
-   * that node since.
+   * Each target node's connection count at the last check. A higher count at the next check shows that
+   * clients have connected to that node.
    */
   readonly #counted = new Map<string, number>();
   #batchSize: number = BATCH_SIZE_FIRST;
@@ -112,8 +115,8 @@ export class Drain {
   }
 
   /**
-   * Returns the close reason for a client that connects during the drain. For `requestUrl`, see
-   * `ConnectionSink`.
+   * Returns the close reason that redirects a client that connects during the drain. `requestUrl` is the URL
+   * of the client's request, if the redirect must preserve its query string.
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string {
     const { redirects } = this.#parts;
@@ -127,9 +130,10 @@ export class Drain {
   }
 
   /**
-   * Moves all clients and resolves with a report by the deadline. With `isShutdown`, also waits for running
-   * message handlers and open streams, and aborts any streams that are left at the deadline. If a drain is
-   * already under way, both calls share it, and the earlier deadline applies. Never rejects.
+   * Moves all clients to other nodes. Resolves with a report no later than the deadline, and never rejects.
+   * With `isShutdown`, also waits for running message handlers and open streams, and aborts any streams that
+   * are left at the deadline. A call during a drain joins that drain, and the earlier of the two deadlines
+   * applies.
    */
   run(deadlineMs: number, isShutdown: boolean): Promise<DrainReport> {
     this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + deadlineMs);
@@ -184,9 +188,9 @@ export class Drain {
   // --- Batches ---
 
   /**
-   * Returns the next clients to move. Skips clients with an open stream or request. A busy client may always
-   * have an open request, so open requests are ignored from `LAST_CALL_MS` before the deadline. That margin
-   * leaves time to send the outstanding replies.
+   * Returns the next clients to move. Skips clients with an open stream or request. A busy client may never
+   * be without an open request, so in the last `LAST_CALL_MS` before the deadline, clients with open requests
+   * are moved too. That margin leaves time to send the outstanding replies.
    */
   #nextBatch(): LocalConnection[] {
     const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
@@ -273,9 +277,9 @@ export class Drain {
   }
 
   /**
-   * Estimates how many clients without a stable id have moved, from the growth of the other nodes' connection
-   * counts. These clients get a new id when they reconnect, so they cannot be tracked one by one. Behind a
-   * load balancer, a node may gain more clients than were redirected to it.
+   * Estimates how many clients without a stable id have moved. These clients get a new id when they
+   * reconnect, so they cannot be tracked one by one. The estimate is the number of connections that the other
+   * nodes have gained. Behind a load balancer, a node may gain more clients than were redirected to it.
    */
   #countAnonymous(): void {
     for (const [nodeId, before] of this.#counted) {
@@ -350,7 +354,7 @@ export class Drain {
     return false;
   }
 
-  /** Whether any stream from this node or to its clients is open. */
+  /** Whether this node is sending a stream, or one of its clients is receiving one. */
   #hasStreams(): boolean {
     const { calls, streams } = this.#parts.streams.inFlight;
     return calls + streams > 0;

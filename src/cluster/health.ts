@@ -56,8 +56,8 @@ export class ConnectionHealth {
   }
 
   /**
-   * Whether the socket has closed. A socket that was closing at its previous check and is still closing also
-   * counts as closed.
+   * Whether the socket has closed. A socket that is closing in two consecutive health checks counts as
+   * closed.
    */
   #hasEnded(outbox: Outbox): boolean {
     if (outbox.open || outbox.departing) return false;

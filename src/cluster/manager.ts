@@ -162,7 +162,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       down: ({ nodeId, incarnation }, reason) =>
         this.#events.emit("nodedown", { nodeId, incarnation, reason }),
     });
-    // Peers send Raft frames even to nodes that do not run Raft. An empty service discards these frames.
+    // Peers send Raft frames even to nodes that do not run Raft. To discard these frames, such a node
+    // registers a service without handlers.
     if (raft === undefined) links.register(RAFT_PORT, {});
     else raft.knowledge = this.#overview;
     raft?.events.on("leaderchange", (event) => this.#events.emit("leaderchange", event));
@@ -213,9 +214,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Moves the clients to the other nodes, transfers leadership, and stops. Only the deadline of the
-   * first call applies. A later call with `force`, or aborting the signal of any call, skips the remaining
-   * wait. Idempotent.
+   * Moves the clients to the other nodes, transfers leadership, and stops this node. Repeated calls share one
+   * shutdown, which keeps the deadline of the first call. To skip the remaining wait, call again with
+   * `force`, or abort the signal of any call.
    */
   async shutdown(options: DrainOptions = {}): Promise<DrainReport> {
     return await this.#leave(
@@ -226,8 +227,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Moves the clients to the other nodes and takes no new ones until `undrain()`. The node keeps running.
-   * Rejects with `invalid-option`, and with `not-running` if the node is not running.
+   * Moves the clients to the other nodes and accepts no new clients until `undrain()`. The node keeps
+   * running. Rejects with `invalid-option` if an option is invalid, and with `not-running` if the node is not
+   * running.
    */
   async drain(options: DrainOptions = {}): Promise<DrainReport> {
     this.#checkRunning("drain this node");
@@ -400,7 +402,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return NOWHERE;
   }
 
-  /** Whether there is memory for another client. If necessary, closes the connections of slow clients. */
+  /**
+   * Frees memory for one more client, by disconnecting slow clients if necessary. Returns whether there is
+   * enough memory.
+   */
   makeRoomForClient(): boolean {
     return this.#parts.outboxes.memory.makeRoomForClient();
   }
@@ -412,8 +417,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const reply = frame[0] === KIND.reply ? decodeFromClient(frame) : undefined;
     if (reply?.kind === "reply") return this.#parts.router.replied(outbox, reply);
     if (!isPing(frame)) return this.#streams.clientFrame(outbox, frame);
-    // Sends no pong while other messages are queued: these messages also show the client that this node is
-    // alive. If every ping got a pong, a client that sends pings and reads nothing could fill the memory.
+    // Skips the pong if messages are queued for the client, because any message shows that this node is
+    // alive. If every ping got a pong, a client that pings but never reads could fill this node's memory with
+    // pongs.
     if (outbox.queuedBytes === 0) outbox.send(encodePong(), 1, () => {}, Infinity, false);
   }
 
@@ -422,8 +428,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    // With `await frame`, this function would hold on to the promise, and so to a long reply, even after the
-    // loop has replaced that reply with a short error.
+    // Uses `then()` so that a long reply can be garbage collected once the loop has replaced it with a short
+    // error. With `await frame`, this function would keep the promise, and the promise would keep the reply.
     return frame.then(async (reply) => {
       while (!outbox.sendReply(reply)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
@@ -440,7 +446,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return this.#channels;
   }
 
-  /** See `Serving.handling`. */
+  /** Makes shutdown wait until a client message has been handled. See `Serving.handling`. */
   handling(handled: Promise<unknown>): void {
     const { unhandled } = this.#drainParts;
     unhandled.messages++;
@@ -553,8 +559,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Makes the router report undelivered messages. Reports can be frequent, so they stay off unless a listener
-   * or a logger receives them.
+   * Turns on the router's reporting of undelivered messages. There can be many such messages, so this method
+   * is called only if the application has a logger or an `undelivered` listener.
    */
   #reportUndelivered(): void {
     const { router, options: { logger } } = this.#parts;

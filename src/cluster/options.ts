@@ -66,9 +66,10 @@ export interface ClusterOptions {
    */
   readonly nodeUrl?: string | undefined;
   /**
-   * The certificate of this node for connections to other nodes. This node presents it when it connects to a
-   * `wss://` address, and at its `clusterPort` (see `serve`). With `caFile`, nodes accept only certificates
-   * of that authority (mutual TLS). Default: none.
+   * This node's TLS certificate for connections between nodes. The node presents the certificate when it
+   * dials a `wss://` address and when it accepts a connection on its `clusterPort` (see `serve`). If `caFile`
+   * is set, the node accepts only certificates signed by the authority in that file (mutual TLS). Default:
+   * none.
    */
   readonly nodeTls?: TlsFiles | undefined;
   /**
@@ -91,9 +92,9 @@ export interface ClusterOptions {
   /** The URL path on which nodes connect to each other. Default `/cluster`. */
   readonly channelName?: string | undefined;
   /**
-   * The other nodes, each as `ws://host:port/nodeId`, `ws://host:port` or `nodeId@host:port`. Over a broker,
-   * the nodes find each other without this list. The entries are then the nodeIds of the nodes that must be
-   * connected before the first leader is elected. Default none.
+   * The other nodes, each as `ws://host:port/nodeId`, `ws://host:port` or `nodeId@host:port`. Default none.
+   * With a broker, the nodes find each other without addresses, so each entry is just a nodeId. The listed
+   * nodes must be connected before the first leader is elected.
    */
   readonly nodes?: readonly string[] | undefined;
   /** Only nodes with the same cluster name connect to each other. Default `flotilla`. */
@@ -180,9 +181,9 @@ export interface ClusterOptions {
    */
   readonly clockSkewMaxMs?: number | undefined;
   /**
-   * Whether this node moves some of its clients to other nodes after a node has started or has ended its
-   * drain. This node does so only while it has significantly more clients than the average. It moves at most
-   * 100 clients a second, and each client at most once per rebalancing. Default false.
+   * Whether this node moves some of its clients away when another node becomes available, after that node's
+   * startup or `undrain()`. This node moves clients only while it has significantly more than the average. It
+   * moves at most 100 clients a second, and each client at most once per rebalancing. Default false.
    */
   readonly rebalance?: boolean | undefined;
   /**
@@ -209,9 +210,9 @@ export interface ClusterOptions {
    */
   readonly bootstrapExpect?: number | undefined;
   /**
-   * Without a leader, a node waits for a random time before it starts an election. This option is the minimum
-   * wait, in milliseconds. The maximum is twice the minimum. If exactly two nodes can become leader, it is
-   * three times the minimum. Default 500.
+   * The minimum time that a node without a leader waits before it starts an election, in milliseconds. The
+   * actual wait is random: up to twice this value, or up to three times this value if exactly two nodes can
+   * become leader. Default 500.
    */
   readonly electionTimeoutMs?: number | undefined;
   /**
@@ -241,7 +242,7 @@ export interface ClusterOptions {
   readonly logger?: Logger | undefined;
   /** The clock and the timers that this node uses, for tests. Default: the runtime's clock. */
   readonly clock?: Clock | undefined;
-  /** The random numbers that this node uses, for tests. Default: the runtime's random numbers. */
+  /** Lets tests replace this node's random number generator. Default: the runtime's generator. */
   readonly random?: Random | undefined;
 }
 
@@ -401,7 +402,7 @@ export function resolveOptions(options: ClusterOptions): ResolvedOptions {
   if (guest && transportType === "ws" && nodes.length === 0) {
     throw new FlotillaError(
       "invalid-option",
-      "nodes must name at least one node to which this guest can connect",
+      "the option nodes must name at least one node to which this guest can connect",
     );
   }
   if (peerTimeoutMs < pingIntervalMs * 3) {

@@ -14,10 +14,11 @@ export interface TargetCandidate {
 /** The maximum score penalty for each ranking criterion. */
 export interface RankWeights {
   /**
-   * The penalty for the node with the most connections. Other nodes get a proportional penalty. Default 100.
+   * The node with the most connections loses this many points. Other nodes lose points in proportion to their
+   * connections. Default 100.
    */
   readonly connections: number;
-  /** A node with quality 0 loses this many points. A node with quality 100 loses none. Default 10. */
+  /** The penalty for a node whose link quality is 0. The penalty falls to 0 at quality 100. Default 10. */
   readonly quality: number;
   /** The node with the highest latency loses this many points. A node with 0 ms loses none. Default 1. */
   readonly latency: number;

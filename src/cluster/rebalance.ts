@@ -31,18 +31,18 @@ export interface RebalanceParts
 }
 
 /**
- * Moves some of this node's clients to other nodes. A rebalancing begins when another node becomes available
- * to clients, after its startup or at the end of a drain.
+ * Moves some of this node's clients to other nodes. Rebalancing begins when another node starts to accept
+ * clients, because that node has just started or has ended a drain.
  *
- * A rebalancing considers only the clients that were connected when it began, and each of them once. So no
- * client is redirected in a loop, even if a load balancer always sends it back to this node.
+ * Only the clients that are connected at that moment can be moved, each at most once. So no client is
+ * redirected in a loop, even if a load balancer always sends the client back to this node.
  */
 export class Rebalance {
   readonly #parts: RebalanceParts;
   readonly #spread = new Spread();
   /**
-   * Yields the clients that this node has not considered yet, oldest first. Also yields clients that
-   * connected after the rebalancing began; `#move()` stops at the first of them.
+   * Yields the remaining candidates for moving, oldest client first. `#move()` stops at the first client that
+   * connected after the rebalancing began.
    */
   #clients: Iterator<LocalConnection> = [].values();
   /**

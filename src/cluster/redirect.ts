@@ -10,8 +10,8 @@ import { utf8Length } from "../lib/utf8_length.ts";
 const RECONNECT = '{"reconnect":true}';
 
 /**
- * Returns a client's redirect URL: the target's origin and the client's endpoint. If the client chose its
- * connectionId, the URL contains that id as `?id=`.
+ * Returns the URL to which a client is redirected: the target node's `publicUrl`, followed by `endpoint`. If
+ * the client chose its connectionId, the URL contains that id as `?id=`.
  */
 export function redirectUrl(publicUrl: string, endpoint: string, ownId: string | null): string {
   const origin = publicUrl.replace(/\/$/, "");
@@ -23,16 +23,20 @@ export function isRedirect(reason: string): boolean {
   return reason !== RECONNECT && reason !== NOWHERE;
 }
 
-/** Returns the close reason with the URL, or undefined if that would exceed 123 bytes (RFC 6455, 5.5). */
+/**
+ * Returns the close reason that redirects a client to `url`. Returns undefined if the reason would exceed 123
+ * bytes (RFC 6455, 5.5).
+ */
 export function redirectReason(url: string): string | undefined {
   const reason = JSON.stringify({ redirect: url });
   return utf8Length(reason) <= CLOSE_REASON_BYTES_MAX ? reason : undefined;
 }
 
 /**
- * Returns the close reason for a client that is redirected to `url`. If `url` is undefined, no other node can
- * take the client. The redirect keeps the query string of `requestUrl`, the URL that the client connected to.
- * `ownUrl` is this node's public URL.
+ * Returns the close reason that redirects a client to another node.
+ * @param url The other node's URL, or undefined if no node can take the client.
+ * @param requestUrl The URL that the client connected to. The redirect keeps its query string.
+ * @param ownUrl This node's public URL.
  */
 export function closeReason(
   url: string | undefined,

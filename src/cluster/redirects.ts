@@ -16,17 +16,19 @@ import { closeReason, isRedirect, redirectUrl } from "./redirect.ts";
  */
 const DEPART_MS_MAX = 5_000;
 /**
- * How long an SDK client may continue to send messages after it was sent a goodbye. Used if the caller of
- * `send()` gives no deadline.
+ * How long an SDK client may keep sending messages after this node has asked it to move to another node.
+ * Applies if the caller of `send()` gives no deadline.
  */
 const UPLOAD_MS_MAX = 30_000;
 
 /** An SDK client that was sent a goodbye and has to close its socket. */
 interface Departing {
   readonly outbox: Outbox;
-  /** The close reason, in case the client does not close its socket itself. */
+  /** The close reason that the node sends if the client does not close the socket first. */
   readonly reason: string;
-  /** After this `Clock.now()` time, the next check closes the socket even if messages still arrive. */
+  /**
+   * After this `Clock.now()` time, the next `#check()` closes the socket even if the client keeps sending.
+   */
   readonly deadline: number;
   /** The value of `ConnectionSink.messagesIn` when the client was last checked. */
   readonly messagesIn: number | undefined;
@@ -82,7 +84,7 @@ export class Redirects {
     else outbox.close(CLOSE.leaving, this.reason(url, outbox.sink.requestUrl));
   }
 
-  /** Closes the sockets of all SDK clients that were sent a goodbye. */
+  /** Stops waiting for redirected SDK clients to disconnect, and closes their sockets. */
   stop(): void {
     for (const departing of this.#departing.stop()) closeDeparting(departing);
   }
@@ -104,8 +106,8 @@ export class Redirects {
   }
 
   /**
-   * Closes the socket of a departing client. Before the deadline, gives the client more time if it is still
-   * sending or if a request is unanswered.
+   * Closes the socket of a departing client. If the client is still sending or a request is unanswered,
+   * checks again later instead, unless the deadline has passed.
    */
   #check(departing: Departing): void {
     const { outbox, deadline } = departing;

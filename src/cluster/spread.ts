@@ -33,8 +33,8 @@ export class Spread {
   }
 
   /**
-   * Returns the nodeId of the node that gets the next client. Returns undefined while no node can take
-   * clients.
+   * Chooses the node to which the next client is redirected, and returns its nodeId. Returns undefined if no
+   * node can take clients.
    */
   next(): string | undefined {
     let chosen: Turn | undefined;

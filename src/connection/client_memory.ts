@@ -17,11 +17,11 @@ export const CLIENT_MEMORY_DEFAULTS: ClientMemoryOptions = {
 
 /**
  * A consumer is slow if its client takes at least this many milliseconds to read its backlog (see `Round`).
- * Slow consumers must free their memory when other clients need it.
+ * Slow consumers are evicted when other clients need their memory.
  */
 export const SLOW_MS = 1_000;
 
-/** New clients are refused unless 1/8 of the memory is free. */
+/** A new client is accepted only if at least 1/8 of the memory budget is free. */
 const CLIENT_SHARE = 8;
 
 /**
@@ -30,7 +30,7 @@ const CLIENT_SHARE = 8;
  */
 const SPARED_SHARE = 16_384;
 
-/** A user of the memory budget: an outbox or a stream, which buffers data until its client reads them. */
+/** An outbox or a stream. Both use the memory budget to buffer data that a client has not read yet. */
 export interface Consumer {
   /** Called when other clients need the memory. Must release all of this consumer's memory immediately. */
   makeRoom(): void;
@@ -42,23 +42,21 @@ export interface Consumer {
  */
 interface Round {
   readonly since: number;
-  /** The round ends when the consumer's cumulative `takenBytes` reaches this value. */
+  /** The value that the consumer's `takenBytes` will have when the client has read the backlog. */
   readonly until: number;
 }
 
 /**
- * Limits the outgoing data buffered across all of this node's clients. When the limit is reached, slow
- * consumers must free their memory, the slowest one first. New data are refused only if no consumer is slow.
+ * Limits the outgoing data buffered across all of this node's clients. At the limit, it evicts slow consumers
+ * to make room, starting with the slowest. It refuses new data only if no slow consumer is left.
  */
 export class ClientMemory extends ByteBudget {
-  /**
-   * Consumers that hold at most this many bytes need not call `progressed()`, and never have to free their
-   * memory.
-   */
+  /** A consumer that buffers at most this many bytes is never evicted, and need not call `progressed()`. */
   readonly sparedBytes: number;
   readonly #clock: Pick<Clock, "now">;
   /**
-   * The current `Round` of each consumer. The oldest round comes first, so the first consumer is the slowest.
+   * Records when each consumer's client began to read its current backlog. The entries are sorted by that
+   * time, so the first consumer is the slowest.
    */
   readonly #rounds = new Map<Consumer, Round>();
 
@@ -68,7 +66,10 @@ export class ClientMemory extends ByteBudget {
     this.#clock = clock;
   }
 
-  /** Like `fits()`, but takes memory from slow consumers if necessary. */
+  /**
+   * Returns whether `bytes` more bytes fit into the budget, after taking memory from slow consumers if
+   * necessary.
+   */
   makeRoom(bytes: number): boolean {
     while (!this.fits(bytes)) {
       const [slowest] = this.#rounds;
@@ -80,9 +81,9 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Returns whether enough memory is free to accept a new client, after taking memory from slow consumers if
-   * necessary. Requires a reserve, so that a node refuses new clients before it refuses data for connected
-   * ones.
+   * Returns whether a new client may connect, which requires 1/8 of the memory to be free. Takes memory from
+   * slow consumers if necessary. With this margin, a node refuses new clients before it has to refuse data
+   * for connected clients.
    */
   makeRoomForClient(): boolean {
     return this.makeRoom(this.bytesMax / CLIENT_SHARE);

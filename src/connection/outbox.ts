@@ -58,8 +58,8 @@ const MESSAGE_OVERHEAD_BYTES = 64;
 const BURST_BYTES_MAX = MESSAGE_BYTES_MAX_DEFAULT;
 
 /**
- * How much memory a queued message takes besides its data. This includes the objects of the call that sent
- * the message, and those that report its outcome.
+ * The memory overhead of a queued message, in bytes. Includes the objects that are allocated to send the
+ * message and to report its outcome.
  */
 export const MESSAGE_MEMORY_BYTES = 1_024;
 
@@ -73,7 +73,10 @@ export interface OutboxCounters {
   bytesOut: number;
   /** How many bytes the outboxes have accepted and not yet passed to the kernel. */
   queuedBytes: number;
-  /** How many sockets were terminated or closed with 4008 because their clients read too slowly. */
+  /**
+   * How many clients were disconnected for reading too slowly, either with the close code 4008 or by
+   * terminating the socket.
+   */
   slowConsumers: number;
 }
 
@@ -82,8 +85,7 @@ interface Entry {
   data: string | Bytes;
   readonly bytes: number;
   /**
-   * How many bytes the message adds to the total that `outboxBytesMax` limits: 0 if it was sent with
-   * `bounded: false`.
+   * How many bytes of the message count towards `outboxBytesMax`. 0 for a message sent with `bounded: false`.
    */
   readonly weight: number;
   readonly done: (outcome: SendOutcome) => void;
@@ -94,13 +96,16 @@ interface Entry {
 }
 
 /**
- * The messages that were accepted in one turn of the event loop, as a range of `#acceptedWeight` values. The
- * range also covers older queued messages that belong to no earlier burst.
+ * The messages that the outbox accepted in one turn of the event loop. `from` and `to` are the values of the
+ * counter `#acceptedWeight` before and after those messages. If older messages are still queued and belong to
+ * no burst, this burst includes them too.
  */
 interface Burst {
   readonly from: number;
   to: number;
-  /** Whether the turn in which this burst began is still running. Always false with the policy `wait`. */
+  /**
+   * Whether this burst began in the current turn of the event loop. Always false with `slowConsumer: "wait"`.
+   */
   current: boolean;
 }
 
@@ -128,14 +133,14 @@ export class Outbox implements Consumer {
   #handedBytes = 0;
   #queuedBytes = 0;
   /**
-   * `#heldBytes` is the memory that the queued messages take now. `#totalHeldBytes` also includes all earlier
-   * messages, so it never decreases.
+   * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` is the cumulative memory
+   * of all messages ever queued.
    */
   #heldBytes = 0;
   #totalHeldBytes = 0;
   /**
-   * When the total of freed bytes (`#totalHeldBytes - #heldBytes`) reaches this value, `#memory.progressed()`
-   * must be called again. 0 if no call is needed.
+   * The outbox next reports its progress to `#memory` when it has freed this many bytes in total
+   * (`#totalHeldBytes - #heldBytes`). 0 if `#memory` expects no report.
    */
   #roundEnd = 0;
   /** The weight of all messages in both queues: how many of their bytes count towards `outboxBytesMax`. */
@@ -143,11 +148,14 @@ export class Outbox implements Consumer {
   /** The cumulative weight of all messages that this outbox has ever accepted. */
   #acceptedWeight = 0;
   /**
-   * The latest burst (the messages of one turn of the event loop). Recorded only while at least half of
-   * `outboxBytesMax` is waiting.
+   * The latest burst (the messages of one event loop turn). Bursts are recorded only while the outbox holds
+   * at least half of `outboxBytesMax`.
    */
   #burst: Burst | undefined = undefined;
-  /** The one burst of at least `outboxBytesMax` bytes that `full` exempts from the limit. */
+  /**
+   * A burst that reaches `outboxBytesMax` by itself, such as one long message. The getter `full` does not
+   * count this burst towards the limit. Only one such burst is exempt at a time.
+   */
   #long: Burst | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
   #closeListeners: Set<() => void> | undefined = undefined;
@@ -194,11 +202,13 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Whether the client is too slow to accept another message: at least `outboxBytesMax` bytes are queued for
-   * it. The total excludes messages sent in the current event loop turn, since Node and Deno report them as
-   * buffered until the next turn, however fast the client reads. One burst that reaches the limit by itself,
-   * such as a single long message, is also excluded. The outbox is also full once the current turn has queued
-   * `BURST_BYTES_MAX` bytes.
+   * Whether the outbox has no room for another message. This is the case if at least `outboxBytesMax` bytes
+   * are queued, or if the current event loop turn has queued `BURST_BYTES_MAX` bytes.
+   *
+   * The comparison with `outboxBytesMax` leaves out:
+   * - The messages of the current turn. Node and Deno report them as buffered until the next turn, however
+   *   fast the client reads.
+   * - At most one burst that reaches the limit by itself, such as a single long message.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
@@ -258,8 +268,8 @@ export class Outbox implements Consumer {
     if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst();
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
-    // After `finish()`, writes to the socket even if its buffer is full: `close()` would drop a queued
-    // message.
+    // After `finish()`, the outbox is about to close, and `close()` drops queued messages. In that state, the
+    // message goes straight to the socket even if the socket's buffer is full.
     if ((room || this.departing) && this.#queue.size === 0) return this.#hand(entry);
     entry.expiresAt = this.#clock.now() + remainingMs;
     if (typeof data !== "string") entry.data = compactBytes(data);
@@ -312,9 +322,9 @@ export class Outbox implements Consumer {
   whenReplyFits(listener: () => void): void {
     if (!this.#takesReplies) return listener();
     (this.#writableListeners ??= []).push(listener);
-    // If the queue has room, the last message was refused because the memory for all clients was full. No
-    // event reports that this memory is free again, so a timer calls `listener` after `SLOW_MS`. By then, the
-    // other clients have read their data, or they count as slow and must free their memory.
+    // If this queue has room, the last message was refused because the memory budget shared by all clients
+    // was used up. No event fires when that memory is freed, so a timer calls `listener` after `SLOW_MS`. By
+    // then, each other client has either read its data or can be evicted as a slow consumer.
     if (this.#isHalfEmpty) this.#clock.timer(SLOW_MS, () => this.#tellIfWritable());
   }
 
@@ -407,8 +417,8 @@ export class Outbox implements Consumer {
     this.#makeQueues();
     this.#handed.pushBack(entry);
     this.#collect(bufferedBytes);
-    // Wakes waiting senders now if the queue has room, because a socket that polls its buffer calls `onDrain`
-    // late.
+    // If the queue has room, notify the waiting senders now. `onDrain` would notify them too, but it fires
+    // late on sockets that poll their buffer.
     this.#tellIfWritable();
   }
 
@@ -491,8 +501,8 @@ export class Outbox implements Consumer {
   #extendBurst(): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
-      // With the policy `wait`, each message is a burst of its own, so `full` does not exempt the messages of
-      // the current turn. This stricter limit loses nothing, because the sender retries refused messages.
+      // `full` normally ignores the messages of the current turn. With the policy `wait`, it counts them. No
+      // message is lost through this stricter limit, because the sender retries refused messages.
       const current = this.options.slowConsumer !== "wait";
       const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));
@@ -505,7 +515,7 @@ export class Outbox implements Consumer {
     return this.#acceptedWeight - this.#weight;
   }
 
-  /** Returns how much of the burst's weight is still queued. */
+  /** Returns how many bytes of `burst` still count towards `outboxBytesMax`. */
   #leftOf(burst: Burst | undefined): number {
     return burst === undefined ? 0 : Math.max(burst.to - Math.max(burst.from, this.#settledWeight), 0);
   }

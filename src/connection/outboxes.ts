@@ -38,9 +38,9 @@ export class Outboxes {
   }
 
   /**
-   * Closes the socket of a connection after a newer connection has taken its id. Queued messages end with the
-   * outcome `closed`. Messages in the socket's buffer may still be sent, and get their outcome by the time
-   * `socketClosed()` is called.
+   * Closes the socket of a connection whose id a newer connection has taken. Queued messages end with the
+   * outcome `closed`. Messages that are already in the socket's buffer may still be sent. Their outcomes are
+   * reported in `socketClosed()` at the latest.
    */
   replace(outbox: Outbox, code: number, reason: string): void {
     outbox.retire();
@@ -49,8 +49,8 @@ export class Outboxes {
   }
 
   /**
-   * Must be called when a socket has closed. If its outbox was replaced, reports the outcomes of that
-   * outbox's remaining messages.
+   * Must be called when a socket has closed. If `replace()` closed the socket, reports the outcomes of the
+   * messages that were still in the socket's buffer.
    */
   socketClosed(sink: ConnectionSink): void {
     this.#replaced.get(sink)?.closed();

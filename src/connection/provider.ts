@@ -28,7 +28,10 @@ export class DefaultConnectionProvider implements ConnectionProvider {
   readonly #logger: Logger;
   readonly #closed: ((connectionId: string, sink: ConnectionSink) => void) | undefined;
 
-  /** `closed` is called once for each added socket when it closes, even if the socket has been replaced. */
+  /**
+   * `options.closed` is called once when a socket passed to `add()` closes, even if its connection has a
+   * newer socket by then.
+   */
   constructor(
     clock: Clock,
     options: { closed?: (connectionId: string, sink: ConnectionSink) => void; logger?: Logger } = {},

@@ -36,7 +36,7 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
   readonly requestUrl?: string | undefined;
 }
 
-/** Gives the cluster the sockets of an application that accepts WebSockets itself. */
+/** Lets the cluster look up a socket by connectionId. For applications that accept WebSockets themselves. */
 export interface ConnectionProvider {
   /** Returns the open socket of one of this node's connections, or undefined if there is none. */
   get(connectionId: string): ConnectionSink | undefined;

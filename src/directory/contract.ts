@@ -74,7 +74,7 @@ export interface DirectoryContext {
   readonly onLost?: (connection: LocalConnection) => void;
 }
 
-/** Counters since the start. */
+/** The directory's counters, accumulated since this node started. */
 export interface DirectoryStats extends ReplicationStats {
   questionsAsked: number;
   /**

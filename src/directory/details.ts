@@ -1,6 +1,6 @@
 /**
- * Checks and encodes the details of a connection. Between nodes they are a CBOR array
- * `[endpoint, remoteAddress, connectedAt, userId, ownId, tags]`.
+ * Checks and encodes the details of a connection. Nodes exchange the details as the CBOR array `[endpoint,
+ * remoteAddress, connectedAt, userId, ownId, tags]`.
  */
 import type { Bytes } from "../lib/bytes.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";

@@ -30,8 +30,8 @@ export const DIRECTORY_DEFAULTS: DirectoryOptions = {
 };
 
 /**
- * The maximum number of in-flight queries for unknown connections. The same limit applies per peer to detail
- * requests and, separately, to list requests.
+ * The maximum number of requests in flight. Three kinds are counted separately: queries for unknown
+ * connections, requests for connection details (per peer), and requests for connection lists (per peer).
  */
 export const QUESTIONS_MAX = 10_000;
 /** The maximum number of connectionIds in the "not found" cache. */

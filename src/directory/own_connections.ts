@@ -7,8 +7,8 @@ import { checkDetails } from "./details.ts";
 import { checkConnectionId } from "./ids.ts";
 
 /**
- * Registers and unregisters this node's own connections. Keeps the list of connections and their claims
- * consistent.
+ * Registers and unregisters this node's own connections. Keeps the local list of connections in sync with the
+ * replicated table of claims, which tells other nodes where each connection is.
  */
 export class OwnConnections {
   readonly #claims: Claims;

@@ -88,8 +88,8 @@ export class Questions {
   }
 
   /**
-   * Returns the connectionId that a question asks about, or undefined if the question is not waiting for an
-   * answer from `peer`. `number` identifies the question.
+   * Returns the connectionId that the query with this `number` is looking for. Returns undefined if that
+   * query is not waiting for an answer from `peer`.
    */
   expects(peer: Session, number: number): string | undefined {
     const question = this.#byNumber.get(number);
@@ -108,8 +108,8 @@ export class Questions {
   }
 
   /**
-   * Must be called when a route to `id` is known. Ends the question about `id`, and removes `id` from the
-   * "not found" cache.
+   * Must be called when this node learns which node has the connection `id`. Ends any pending query to peers
+   * about `id`, and removes `id` from the "not found" cache.
    */
   known(id: string): void {
     this.#nobody.delete(id);
@@ -133,7 +133,7 @@ export class Questions {
     for (const question of [...this.#byNumber.values()]) this.#without(question, peer);
   }
 
-  /** Cancels all queries, which resolves every pending `ask` call. */
+  /** Cancels all queries and resolves every pending `ask()` call. */
   stop(): void {
     this.#isJoining = false;
     for (const question of [...this.#byNumber.values()]) this.#end(question);

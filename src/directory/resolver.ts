@@ -24,8 +24,8 @@ export class Resolver {
   readonly #replication: Replication;
   readonly #questions: Questions;
   /**
-   * The requests for details that are in flight. The answer is undefined when the owner no longer has the
-   * connection.
+   * Pending requests to other nodes for a connection's details. The answer is undefined if the owner no
+   * longer has the connection.
    */
   readonly #requests: Requests<ConnectionDetails | undefined>;
 
@@ -50,7 +50,7 @@ export class Resolver {
     });
   }
 
-  /** See `Directory.joining`. */
+  /** Whether this node is still connecting to its peers after startup. See `Directory.joining`. */
   get joining(): boolean {
     return this.#questions.joining;
   }
@@ -92,8 +92,8 @@ export class Resolver {
     let denied = 0;
     for (;;) {
       const route = await this.resolve(connectionId, signal);
-      // If the owner has answered that the connection is gone, asks again only for a newer registration of
-      // the id. Otherwise the loop might never end.
+      // `denied` is the stamp of the last route whose owner answered that the connection is gone. Only a
+      // newer route is tried next. Retrying the same route could loop forever.
       if (route === undefined || route.stamp <= denied) return undefined;
       const { nodeId } = route;
       const own = route.local ? this.#own.get(connectionId) : undefined;
@@ -117,8 +117,8 @@ export class Resolver {
   /** Answers a peer's question, or applies a peer's answer. */
   apply(session: Session, frame: DirectoryFrame): void {
     if (frame.kind === "ask") {
-      // The answer carries a claim that the peer adds to its table. Sends pending changes first, so that this
-      // claim does not overtake them.
+      // The peer will add the claim in this answer to its copy of the table. Flushes this node's pending
+      // table changes first, so that the claim does not overtake them.
       this.#replication.flush();
       const route = this.lookup(frame.id);
       const claim = route?.local ? { handle: route.handle, stamp: route.stamp } : undefined;

@@ -26,7 +26,7 @@ export class ByteBudget {
     return true;
   }
 
-  /** Takes `bytes` from the budget, even if they do not fit. */
+  /** Counts `bytes` as used, even if this exceeds the budget. */
   add(bytes: number): void {
     this.#used += bytes;
   }

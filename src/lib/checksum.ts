@@ -12,7 +12,10 @@ interface BuiltInModules {
 /** How many bytes the JavaScript fallback (`inJavaScript()`) processes in one step. */
 const STEP_BYTES = 8;
 
-/** Uses the runtime's native CRC-32 if there is one, because it is much faster. Browsers have none. */
+/**
+ * Computes a CRC-32. Prefers the runtime's native implementation, which is much faster. Browsers use the
+ * JavaScript fallback.
+ */
 const crc32: Crc32 = (globalThis as BuiltInModules).process?.getBuiltinModule?.("node:zlib")?.crc32 ??
   inJavaScript();
 

@@ -3,15 +3,16 @@ export const CLOSE = {
   /** The connection ended normally. */
   normal: 1000,
   /**
-   * The node is shutting down, draining, or rebalancing its clients. The reason that clients get is JSON:
-   * `{"redirect":"ws://..."}` with the URL of another node, `{"reconnect":true}` or `{}`.
+   * The node is shutting down, draining, or rebalancing its clients. For clients, the close reason is JSON:
+   * `{"redirect":"ws://..."}` (the URL of another node), `{"reconnect":true}` or `{}`.
    */
   leaving: 1001,
   /** The other side violated the protocol that SDK clients use to talk to a node. */
   protocolError: 1002,
   /**
-   * The node's memory for partly received messages was full, and this client was sending one of them. Also
-   * sent if too many of the client's messages wait to be handled and the socket cannot be paused.
+   * The node ran out of memory for partly received messages while this client was in the middle of sending a
+   * message. The node also uses this code if it has queued too many of the client's messages and cannot pause
+   * the socket.
    */
   unfinished: 1008,
   /** A message from the client exceeded the size limit. */

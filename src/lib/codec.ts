@@ -136,7 +136,7 @@ function propertiesOf<Value>(fields: Fields<Value>): Property<Value>[] {
   return Object.entries(fields).map(([name, codec]) => ({ name, codec }) as Property<Value>);
 }
 
-/** The member of the union type `Value` whose property `Tag` has the type `Name`, without that property. */
+/** Selects the member of the union `Value` that is tagged `Name`, and omits its `Tag` property. */
 type Variant<Value, Tag extends keyof Value, Name> = Value extends unknown
   ? Name extends Value[Tag] ? Omit<Value, Tag> : never
   : never;

@@ -7,7 +7,7 @@ import { TIMER_MS_MAX } from "./limits.ts";
  * together.
  */
 const SLACK_MS = 4;
-/** Cancelled entries are only removed when there are at least this many. */
+/** The heap is not purged of cancelled entries until it holds at least this many of them. */
 const CANCELLED_MIN = 1_024;
 
 /** An entry of `Deadlines`. Pass it to `cancel()` to cancel it. */

@@ -15,7 +15,7 @@ export async function derivedBits(clusterName: string, secret: string, use: stri
   );
 }
 
-/** Derives an HMAC-SHA-256 key for the purpose `use`. */
+/** Derives an HMAC-SHA-256 key from the cluster's name and secret. `use` names the key's purpose. */
 export async function derivedNameKey(clusterName: string, secret: string, use: string): Promise<CryptoKey> {
   const bits = await derivedBits(clusterName, secret, use);
   return await crypto.subtle.importKey("raw", bits, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);

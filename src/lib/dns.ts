@@ -1,13 +1,14 @@
 import { isServerRuntime } from "./runtime.ts";
 
 /**
- * Waits until a DNS server answers a query for `host`. Call this before the system resolver looks up `host`:
- * such a lookup occupies a thread until the DNS answers, or for 10 s or more if it does not answer. Node has
- * two threads for lookups. Bun has a few, which WebCrypto needs as well. So a few unanswered lookups would
- * block all other lookups, and on Bun also the encryption between nodes.
+ * Waits until a DNS server answers a query for `host`, without occupying a thread. Call this before the
+ * system resolver looks up `host`.
  *
- * @throws FlotillaError `timeout` when the DNS does not answer; the reason of `signal` if the signal fires
- * first.
+ * The system resolver occupies one thread per lookup, for 10 s or more if the DNS server is down. Node has
+ * two threads for lookups. Bun has a few and shares them with WebCrypto. So a few unanswered lookups would
+ * block all other lookups. On Bun, they would also block the encryption between nodes.
+ *
+ * @throws FlotillaError `timeout` if no DNS server answers; the reason of `signal` if the signal fires first.
  */
 export async function awaitDns(host: string, signal: AbortSignal): Promise<void> {
   // Deno has hundreds of threads for lookups, so a few unanswered lookups block nothing.

@@ -20,7 +20,8 @@ import { FlotillaError, reasonOf } from "./errors.ts";
 export function orFromNpm<Module>(specifier: string): (thrown: unknown) => Promise<Module> {
   return async (thrown) => {
     let cause = thrown;
-    // If Flotilla itself was installed from npm, Deno does not let it import `npm:` specifiers.
+    // Deno does not allow `npm:` imports in packages installed from npm. So this fallback is skipped if
+    // Flotilla is in node_modules.
     if ("Deno" in globalThis && !import.meta.url.includes("/node_modules/")) {
       try {
         return await import(`npm:${specifier}`) as Module;

@@ -17,7 +17,7 @@ export type Outcome =
   | "too-large"
   /** The client does not use the SDK, so it cannot receive requests or framed streams. */
   | "unauthorized"
-  /** The session with the owner ended before the owner answered. The data may have arrived. */
+  /** The session with the client's node ended before that node answered. The data may have arrived. */
   | "node-lost"
   /**
    * The deadline passed, or the caller's signal fired, before the owner answered. The data may have arrived.

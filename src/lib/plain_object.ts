@@ -1,7 +1,8 @@
 /** Whether `value` is an object such as `{ a: 1 }`, and not an array or an instance of a class. */
 export function isPlainObject(value: unknown): value is object {
   if (typeof value !== "object" || value === null) return false;
-  // Does not compare with `Object.prototype`, because each realm, such as a test runner's sandbox, has its own.
+  // A comparison with `Object.prototype` would fail for objects from another realm, such as a test runner's
+  // sandbox.
   const prototype = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }

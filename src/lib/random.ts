@@ -8,7 +8,10 @@ export interface Random {
 
 const float = (): number => Math.random();
 
-/** The part of `systemRandom` that the SDK client needs. It is separate so that browsers load less code. */
+/**
+ * The part of `systemRandom` that the SDK client needs. Browser bundles that import only this part are
+ * smaller.
+ */
 export const systemJitter: Pick<Random, "float"> = { float };
 
 /** The runtime's generators. `bytes` is cryptographically secure; `float` is not. */

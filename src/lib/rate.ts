@@ -11,8 +11,8 @@ interface Mark {
 }
 
 /**
- * Measures throughput in bytes per second, over the last second. During the first second, uses the time
- * elapsed so far. Just after a pause, the average includes the whole pause.
+ * Measures throughput in bytes per second, averaged over the last second. The averaging period is shorter
+ * during the first second. Just after a gap in the traffic, the period is longer and covers the whole gap.
  */
 export class Rate {
   #bytes = 0;

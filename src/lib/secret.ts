@@ -24,8 +24,8 @@ export const SECRET_RULE: readonly [Check, string] = [
 ];
 
 /**
- * Returns the secrets that a node accepts, beginning with the one that it uses. A cluster without a secret
- * has the secret "", which everybody knows.
+ * Returns the secrets that a node accepts. The node itself uses the first one. If no secret is configured,
+ * returns `[""]`, which gives no protection.
  */
 export function secretsOf(secret: Secret | undefined): readonly string[] {
   return typeof secret === "object" ? secret : [secret ?? ""];

@@ -6,7 +6,7 @@ import type { Bytes } from "./bytes.ts";
 import { utf8 } from "./bytes.ts";
 import { FlotillaError, shown } from "./errors.ts";
 
-/** Returns the error for a `value` that is not the expected `what`. */
+/** Returns a `malformed` error for an unexpected `value`. `what` describes the value that was expected. */
 export function wrong(what: string, value: unknown): FlotillaError {
   return new FlotillaError("malformed", `expected ${what}, got ${shown(value)}`);
 }

@@ -59,9 +59,10 @@ export interface SocketEvent {
 }
 
 /**
- * Adapts `ws`, which must be open already. `open` receives the new Socket and returns its event handlers,
- * which never run inside a call of a Socket method. When a handler fails, the error is logged and the socket
- * closes with 1011. If there is a `drain` handler, a timer runs while bytes are buffered.
+ * Wraps the open WebSocket `ws` as a Socket. The callback `open` receives the new Socket and returns its
+ * event handlers. Socket methods never call these handlers synchronously. When a handler fails, the error is
+ * logged and the socket closes with 1011. If there is a `drain` handler, a timer polls `bufferedAmount` while
+ * bytes are buffered.
  *
  * A closing socket is terminated after 5 s. If `sendsAll` is true, this timeout restarts as long as the
  * socket's buffer keeps draining. Servers must not set `sendsAll`, because a client that reads slowly could
@@ -211,7 +212,7 @@ class StandardSocket implements Socket {
 
   #call(handler: keyof SocketEvents, run: () => unknown): void {
     const failed = (thrown: unknown): void => {
-      this.#logger.error("closing a socket: its event handler failed", {
+      this.#logger.error("closing a socket because its event handler failed", {
         handler,
         ...describeThrown(thrown),
       });

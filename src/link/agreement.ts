@@ -15,8 +15,8 @@ export interface Agreement {
   /** For each lane, the sequence number of the next fragment that the peer expects. */
   readonly peerReceived: LanePositions;
   /**
-   * How many bytes may be in flight on each bulk lane: from this node to the peer (the peer's window), and
-   * from the peer to this node (this node's window).
+   * How many bytes may be in flight on each bulk lane. `peerWindowBytes` limits what this node sends, and
+   * `ownWindowBytes` limits what the peer sends.
    */
   readonly peerWindowBytes: number;
   readonly ownWindowBytes: number;
@@ -29,8 +29,8 @@ export interface Agreement {
 export const FRESH_POSITIONS: LanePositions = [0, 0, 0];
 
 /**
- * Returns the agreement from the point of view of `role`. `path` is the path over which the handshake took
- * place.
+ * Returns the session parameters that a handshake has negotiated. `role` is this node's role in the
+ * handshake, and `path` is the path that the handshake used.
  */
 export function agree(
   role: "initiator" | "responder",

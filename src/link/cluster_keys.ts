@@ -115,7 +115,10 @@ export class ClusterKeys {
   }
 }
 
-/** The purpose of a proof. A proof made for one purpose is invalid for any other. */
+/**
+ * The purpose of a proof. A proof is an HMAC that shows that a node knows the cluster's secret. A proof made
+ * for one purpose is invalid for any other.
+ */
 export type ProofRole = "initiator" | "responder" | "refusal" | "traffic";
 
 function proofInput(role: ProofRole, transcript: Bytes): Bytes {

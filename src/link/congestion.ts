@@ -35,7 +35,7 @@ export class CongestionWindow {
   acknowledged(bytes: number, sentAt: number): void {
     const wasLimited = this.#inFlight * 2 >= this.#window;
     this.#inFlight -= bytes;
-    // The window grows only outside recovery, and only if at least half of it was in use (7.8).
+    // The window does not grow during loss recovery, or if less than half of the window was in use (7.8).
     if (sentAt <= this.#recoveryStart || !wasLimited) return;
     if (this.#window < this.#slowStartThreshold) this.#window += bytes;
     else this.#window += this.#packetBytes * bytes / this.#window;
@@ -49,7 +49,7 @@ export class CongestionWindow {
     this.#window = this.#slowStartThreshold;
   }
 
-  /** Shrinks the window to its minimum after a long time without any acknowledgement (7.6). */
+  /** Shrinks the window to its minimum after a long time without any acknowledgement (RFC 9002, 7.6). */
   collapse(): void {
     this.#window = this.#minimum;
   }

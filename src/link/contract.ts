@@ -1,7 +1,7 @@
 /**
- * The links as the layers above see them. A link connects this node to one peer. While the peer is up, the
- * link has a session, which delivers frames exactly once and in the order of their lane. If the session can
- * no longer guarantee this, it ends, and `down()` is called once for every service.
+ * The interface of the link layer. A link connects this node to one peer. While the peer is up, the link has
+ * a session, which delivers frames exactly once, and in order within each lane. If the session can no longer
+ * guarantee this, it ends, and `down()` is called once for every service.
  */
 
 /**
@@ -27,7 +27,7 @@ export interface Session {
   readonly nodeId: string;
   /** Identifies the current run of the peer: 16 hexadecimal digits. */
   readonly incarnation: string;
-  /** True until the session ends. Already false when `down()` is called for the first service. */
+  /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /** Length of the longest frame that both nodes accept, in bytes. */
   readonly frameBytesMax: number;
@@ -37,7 +37,7 @@ export interface Session {
    * call.
    *
    * Returns what became of the frame:
-   * - `sent`: the frame will be delivered exactly once, unless the session ends before.
+   * - `sent`: the frame will be delivered exactly once, unless the session ends first.
    * - `full`: nothing was sent, because too many bytes wait on the lane. `LinkService.writable` is called
    *   when the lane accepts frames again. The control lane is never full.
    * - `ended`: nothing was sent, because the session has ended.

@@ -2,7 +2,10 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { MESSAGES, type Session } from "./contract.ts";
 
-/** A frame in two parts, so that `payload` need not be copied for each node. */
+/**
+ * A frame, split into a head and a payload. Frames for different nodes can thus share one payload without
+ * copying it.
+ */
 export interface Frame {
   readonly head: Bytes;
   readonly payload: Bytes;

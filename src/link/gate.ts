@@ -15,22 +15,22 @@ const PATH_DECRYPTIONS: RateLimitOptions = { burst: 32, perSecond: 8 };
 const RESETS: RateLimitOptions = { burst: 4, perSecond: 2 };
 
 /**
- * Limits how much work unauthenticated senders can cause, and answers them with resets and refusals. When
- * another node refuses this node, the gate only logs the refusal, since anybody could have forged it.
+ * Limits how much work unauthenticated senders can cause. Also sends the `reset` and `refuse` packets that
+ * answer these senders. An incoming `refuse` packet is only logged, since anybody could have forged it.
  */
 export class Gate {
   readonly #node: LocalNode;
   readonly #keys: readonly ClusterKeys[];
   /**
-   * Rate limits on decrypting handshake packets: one for each authenticated peer, and one shared by all other
-   * senders. The shared limit is used only if the transport has no separate paths.
+   * Rate limits on decrypting handshake packets. Each authenticated peer has its own limit. Unauthenticated
+   * senders are limited per path (see `#paths`), or share one limit if the transport has no paths.
    */
   readonly #peerDecryptions = new RateLimits(DECRYPTIONS, 4_096);
   readonly #otherDecryptions = new RateLimit(DECRYPTIONS);
   /**
-   * The limits for unauthenticated senders on each path. If all paths shared one limit, a flood on one path
-   * would block the handshakes on all other paths. The transport limits the number of paths without an
-   * authenticated peer.
+   * The rate limits for unauthenticated senders, by path. If all paths shared one limit, a flood on one path
+   * would block the handshakes on all other paths. The total rate is bounded too, because the transport
+   * limits the number of unauthenticated paths.
    */
   readonly #paths = new WeakMap<Path, { readonly decryptions: RateLimit; readonly resets: RateLimit }>();
   /**
@@ -83,7 +83,8 @@ export class Gate {
   }
 
   /**
-   * Sends a reset in response to a packet with an unknown tag, so that node `from` starts a new handshake.
+   * Answers a data packet whose tag identifies none of this node's sessions. The answer is a `reset` packet,
+   * which asks node `from` to start a new handshake.
    */
   unknownTag(from: string, tag: number, path: Path | undefined): void {
     const limit = path === undefined ? this.#resets.of(from) : this.#limitsOf(path).resets;
@@ -94,7 +95,7 @@ export class Gate {
     this.#node.send(from, reset, path);
   }
 
-  /** Logs a refusal from node `from`. */
+  /** Logs that the node `from` has refused to connect with this node, and why. */
   refusedBy(from: string, packet: Bytes): void {
     const reason = REFUSALS[packet[2] ?? REFUSALS.length];
     if (packet.byteLength !== 3 || reason === undefined) this.#node.dropped("malformed");

@@ -47,7 +47,7 @@ export interface Introduction {
 
 export interface Hello extends Introduction {
   readonly kind: "hello";
-  /** The session that the initiator still has and wants to resume. */
+  /** The existing session that the initiator wants to resume, if any. */
   readonly resume: { readonly sessionId: string; readonly received: LanePositions } | undefined;
 }
 
@@ -85,7 +85,10 @@ export interface Refuse {
 
 export type HandshakeMessage = Hello | Reply | Confirm | Refuse;
 
-/** A decoded message, its encoded fields (`core`), its proof, and the keys that decrypted it. */
+/**
+ * A decoded handshake message. `core` is the encoding of its fields, `proof` is the HMAC that authenticates
+ * it, and `keys` are the keys that decrypted it.
+ */
 export interface Signed {
   readonly keys: ClusterKeys;
   readonly message: HandshakeMessage;

@@ -79,8 +79,8 @@ export class Initiator {
   }
 
   /**
-   * Whether this node has sent the `confirm` message and is waiting for the first packet in the new packet
-   * space.
+   * Whether this node has sent the `confirm` message and is waiting for the peer's first data packet, which
+   * completes the handshake.
    */
   get confirmed(): boolean {
     return this.#attempt?.agreed !== undefined;
@@ -92,9 +92,9 @@ export class Initiator {
   }
 
   /**
-   * Breaks the tie when both nodes start a handshake at once: returns true if this node's handshake wins. The
-   * node with the lower nodeId wins, unless the peer's `hello` shows that the peer replied and then
-   * restarted. A restarted peer has forgotten this node's handshake and cannot complete it.
+   * Breaks the tie when both nodes start a handshake at once: returns true if this node's handshake wins.
+   * Normally the lower nodeId wins. But this node loses if the peer has restarted since replying to this
+   * node's handshake, because the peer can no longer complete that handshake.
    */
   winsOver(hello: Hello): boolean {
     if (this.#attempt === undefined || this.#node.nodeId > this.#link.nodeId) return false;
@@ -126,7 +126,7 @@ export class Initiator {
     this.#attempt = undefined;
   }
 
-  /** Also sends the hello of the current attempt over `path`, unless the peer has already replied. */
+  /** Resends the current attempt's `hello` over `path`, unless the peer has already replied. */
   tryPath(path: Path | undefined): void {
     const attempt = this.#attempt;
     if (attempt?.packet !== undefined && !attempt.replied) this.#send(attempt.packet, path);
@@ -155,11 +155,12 @@ export class Initiator {
       this.#node.dropped("relayed");
       return path?.close("a third party relays this path");
     }
-    // The reply may come from a second process that uses the peer's nodeId. Ignores such a reply if the
-    // process that is already connected still answers pings.
+    // Two processes may use the peer's nodeId. If this node has a session with one of them and that process
+    // answers pings, this node ignores a reply from any other process.
     const known = this.#link.session;
     if (known !== undefined && known.incarnation !== reply.incarnation && await known.answers()) return;
-    // If the path of this reply has closed, the attempt continues with the other paths.
+    // Ignores the reply if the path on which it arrived has closed. The handshake continues on the remaining
+    // paths.
     if (this.#attempt !== attempt || attempt.replied || !this.#link.paths.includes(path)) return;
     attempt.replied = true;
     attempt.path = path;

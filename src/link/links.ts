@@ -234,8 +234,8 @@ export class ClusterLinks implements Links {
   }
 
   /**
-   * Handles an unauthenticated report that node `nodeId` is reachable. Reports with a `path` need no rate
-   * limit, because each path costs an attacker an open socket.
+   * Handles an unauthenticated hint that node `nodeId` is reachable. A hint that comes with a `path` is not
+   * rate-limited, because an attacker would have to keep a socket open for each path.
    */
   #hinted(nodeId: string, path: Path | undefined): void {
     if (path === undefined && !this.#peers.has(nodeId) && this.#gate?.admitsNewcomer() !== true) return;
@@ -264,7 +264,7 @@ export class ClusterLinks implements Links {
     this.#peers.delete(peer.nodeId);
   }
 
-  /** Checks for every peer how long it has been silent. */
+  /** Checks how long each peer has been silent. */
   #tick(): void {
     const now = this.#node.clock.now();
     // A paused process reads no packets, so the pause must not count towards the peers' idle timeouts.

@@ -8,7 +8,10 @@ export interface LinkOptions {
   readonly clusterName: string;
   /** The secret that all nodes of the cluster share. Undefined if there is none. */
   readonly secret: Secret | undefined;
-  /** When to seal (encrypt) packets. `auto`, the default, seals them except on private paths. */
+  /**
+   * When to encrypt packets. The default, `auto`, encrypts them unless the connection uses TLS or stays on
+   * one machine (see `Path.private`).
+   */
   readonly seal: "auto" | "always" | "never";
   /** A peer is pinged after this many ms of silence. Default 1,000. */
   readonly pingIntervalMs: number;
@@ -34,7 +37,7 @@ export const LINK_DEFAULTS: Omit<LinkOptions, "clusterName" | "secret"> = {
   frameBytesMax: 32 * 1_048_576,
 };
 
-/** Lengths and windows are sent as 32-bit numbers. */
+/** The upper limit of the size options. The protocol encodes lengths and window sizes in 32 bits. */
 const BYTES_MAX = 0xffff_ffff;
 const milliseconds = [whole(1, TIMER_MS_MAX), "milliseconds above 0"] as const;
 const bytes = [whole(1, BYTES_MAX), `bytes from 1 to ${BYTES_MAX}`] as const;

@@ -62,8 +62,8 @@ export class Packer {
   }
 
   /**
-   * Returns the content of the next packet in `space`, and removes it from the lanes' queues. Returns
-   * undefined if there is nothing to send. Includes fragments of the bulk lanes only if `mayFill` is true.
+   * Takes queued data for the next packet in `space`, and returns the packet's content. Returns undefined if
+   * there is nothing to send. Includes fragments of the bulk lanes only if `mayFill` is true.
    */
   next(space: PacketSpace, mayFill: boolean): PacketPlan | undefined {
     const ack = this.ackOwed && space.received.ranges.length > 0 ? space.received.ranges.slice() : undefined;
@@ -95,7 +95,8 @@ export class Packer {
   }
 
   /**
-   * Moves fragments of `lane` to `fragments`, up to `room` bytes. Returns how many of these bytes are left.
+   * Moves the lane's queued fragments to `fragments` while they fit into `room` bytes. Returns the remaining
+   * room, in bytes.
    */
   #fill(lane: Lane, fragments: OutboundFragment[], room: number, packetNumber: number): number {
     const sender = this.#senders[lane] as LaneSender;

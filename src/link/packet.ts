@@ -93,7 +93,7 @@ export interface PacketPlan {
   readonly fragments: readonly Fragment[];
 }
 
-/** `decodeItems` calls these methods for the items of a data packet, in their order. */
+/** `decodeItems` calls one of these methods for each item of a data packet, in the order of the items. */
 export interface ItemHandler {
   ack(ranges: readonly NumberRange[]): void;
   ping(): void;

@@ -23,7 +23,7 @@ export interface PacketSpaceNode {
 }
 
 export interface PacketSpaceOptions {
-  /** The tag in packets that this node receives in this space. */
+  /** The number in an incoming packet that identifies this packet space. */
   readonly tagIn: number;
   /** The tag in packets that this node sends in this space. */
   readonly tagOut: number;
@@ -110,8 +110,8 @@ export class PacketSpace {
   }
 
   /**
-   * Closes the space: packets that arrive later are dropped. Packets that were given to `transmit()` are
-   * still sent.
+   * Closes this packet space, so that incoming packets are dropped from now on. Packets already passed to
+   * `transmit()` are still sent.
    */
   close(): void {
     this.#closed = true;

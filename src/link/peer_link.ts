@@ -41,7 +41,10 @@ export class PeerLink implements HandshakeLink, SessionLink {
   readonly #responder: Responder;
   /** The open paths whose other end claims to be the peer, oldest first. */
   readonly #paths = new Set<Path>();
-  /** Whether the peer seems reachable. Used instead of `#paths` if the transport has no separate paths. */
+  /**
+   * Whether the peer seems reachable. Used instead of `#paths` if the transport does not report individual
+   * paths to a peer.
+   */
   #reachable = false;
   #session: LinkSession | undefined;
   /** The peer's incarnation in the latest session. */
@@ -215,8 +218,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
         this.end("session-unknown");
         return this.#retryIn(0);
       case "timeout":
-        // The paths are open, but the handshake got no answer. Closes them so that the transport opens new
-        // ones.
+        // The handshake got no answer, so the open paths may be dead. Closing the paths makes the transport
+        // open new ones.
         for (const path of [...this.#paths]) {
           if (path !== this.#session?.space?.path) path.close("no handshake");
         }
@@ -302,8 +305,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
     this.quality.interrupted(this.#downAt);
     if (reason === "left") this.#reachable = false;
     this.#node.down(session, reason);
-    // The path may be broken although it is open. So this node closes it, and the transport opens a new one
-    // if the peer is alive.
+    // After a timeout or fault, the path may be broken even though it looks open, so close it. If the peer is
+    // alive, the transport opens a new path.
     if (reason === "timeout" || reason === "fault") path?.close(reason);
     if (reason !== "stopping" && this.hinted && !this.#initiator.busy) this.#retryIn(RETRY_FIRST_MS);
   }

@@ -2,7 +2,10 @@ import { type Bytes, concatBytes, getUint48 } from "../lib/bytes.ts";
 import { gcmOpen, gcmSeal, type PacketKey, packetKey, packetNonce } from "./cluster_keys.ts";
 import { DATA_HEADER_BYTES, encodePacket, PACKET, type PacketPlan } from "./packet.ts";
 
-/** Protects the packets of one packet space against third parties on the path. */
+/**
+ * Encodes and decodes the packets of one `PacketSpace`. If `sealed` is true, the packets are encrypted and
+ * authenticated.
+ */
 export interface Protection {
   readonly sealed: boolean;
   /** Encodes a packet for sending. */

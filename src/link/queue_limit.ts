@@ -19,8 +19,8 @@ export class QueueLimit {
   }
 
   /**
-   * Must be called when a packet was acknowledged, `rttMs` after it was sent. `inFlightBytes` is how many
-   * bytes were in flight when it was sent, including its own.
+   * Updates the limit. Must be called when a packet is acknowledged. `rttMs` is the packet's round-trip time.
+   * `inFlightBytes` is the number of bytes that were in flight just after the packet was sent.
    */
   sample(inFlightBytes: number, rttMs: number): void {
     this.#shortestRttMs = Math.min(this.#shortestRttMs, rttMs);
@@ -28,8 +28,8 @@ export class QueueLimit {
     // How many bytes the path can deliver within `rttMsMax` at the measured throughput. A coarse clock can
     // measure a round trip of 0 ms, so `|| 1` prevents a division by zero.
     const bytes = inFlightBytes * rttMsMax / (rttMs || 1);
-    // Lowers the limit only if the round trip exceeded `rttMsMax`. With a shorter round trip, low throughput
-    // may just mean that there was little to send.
+    // The limit can decrease only if the round trip exceeded `rttMsMax`. Otherwise, low throughput may just
+    // mean that there was little to send.
     this.#bytes = Math.max(rttMs > rttMsMax ? BYTES_MIN : this.#bytes, bytes);
   }
 }

@@ -12,8 +12,8 @@ export interface NumberRange {
 const RANGES_MAX = 64;
 
 /**
- * Stores, in limited memory, which packets of a packet space were received. Used to drop duplicates and to
- * build acknowledgements (RFC 9000, 13.2.3).
+ * Records which packet numbers were received, in bounded memory. Used to drop duplicates and to build
+ * acknowledgements (RFC 9000, 13.2.3).
  */
 export class ReceivedNumbers {
   /** The received numbers. The highest range comes first, and there is a gap between any two ranges. */

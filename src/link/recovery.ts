@@ -32,9 +32,12 @@ export interface RecoveryHandler {
   wasPaused(since: number, now: number): boolean;
 }
 
-/** Packet n counts as lost once packet n + `PACKET_THRESHOLD` or a later one is acknowledged (6.1.1). */
+/**
+ * Packet n counts as lost once packet n + `PACKET_THRESHOLD` or a later one is acknowledged (RFC 9002,
+ * 6.1.1).
+ */
 const PACKET_THRESHOLD = 3;
-/** After this many probes without an acknowledgement, the congestion window is reset (7.6.1). */
+/** After this many probes without an acknowledgement, the congestion window is reset (RFC 9002, 7.6.1). */
 const PERSISTENT_PROBES = 3;
 /** The probe interval doubles after each probe, at most this many times. */
 const PROBE_DOUBLINGS_MAX = 6;

@@ -27,7 +27,10 @@ import type { LocalNode } from "./local_node.ts";
 interface PeerAttempt {
   readonly id: string;
   readonly path: Path | undefined;
-  /** The keys that the peer uses. They may differ from this node's while the secret is being changed. */
+  /**
+   * The keys that the peer uses. During a rotation of the cluster secret, they may differ from this node's
+   * keys.
+   */
   readonly keys: ClusterKeys;
   readonly hello: Hello;
   readonly helloCore: Bytes;
@@ -41,8 +44,8 @@ interface PeerAttempt {
   /** Whether this node is verifying a `confirm` message of this attempt. */
   confirming: boolean;
   /**
-   * The id of an existing session in which the peer's previous incarnation did not answer pings. Stored so
-   * that `#isTaken` does not ping that incarnation again.
+   * The id of a session with the peer's previous incarnation (its process before a restart). Set when pings
+   * on that session get no answer, so that `#isTaken` does not repeat the pings.
    */
   deadSessionId: string | undefined;
 }
@@ -68,7 +71,7 @@ export class Responder {
     this.#initiator = initiator;
   }
 
-  /** Drops all attempts, including those for which a message is being verified. */
+  /** Drops all of the peer's handshake attempts, even those that this node is still verifying. */
   stop(): void {
     this.#attempts = [];
   }
@@ -79,8 +82,8 @@ export class Responder {
     keys: ClusterKeys,
     path: Path | undefined,
   ): Promise<void> {
-    // If this node has also started a handshake and wins the tie, it repeats its own `hello` on `path`,
-    // because the peer may have missed it.
+    // If both nodes have started a handshake and this node wins the tie-break, this node resends its `hello`
+    // on `path`. The peer may have missed the earlier `hello`.
     if (this.#initiator.winsOver(hello)) return this.#initiator.tryPath(path);
     const id = hex(hello.attempt);
     const known = this.#find(id, path);

@@ -26,14 +26,14 @@ export class RttEstimator {
   }
 
   /**
-   * A packet that is not acknowledged within this time counts as lost if a later packet is acknowledged
-   * (6.1.2).
+   * The age at which an unacknowledged packet counts as lost. Applies only once a later packet has been
+   * acknowledged (RFC 9002, 6.1.2).
    */
   get lossDelayMs(): number {
     return Math.max(1.125 * Math.max(this.#smoothed ?? INITIAL_RTT_MS, this.#latest), GRANULARITY_MS);
   }
 
-  /** How long to wait for an acknowledgement before a probe is sent (6.2.1). */
+  /** How long to wait for an acknowledgement before a probe is sent (RFC 9002, 6.2.1). */
   get probeTimeoutMs(): number {
     if (this.#smoothed === undefined) return 2 * INITIAL_RTT_MS;
     return this.#smoothed + Math.max(4 * this.#variation, GRANULARITY_MS);
@@ -41,8 +41,8 @@ export class RttEstimator {
 }
 
 /**
- * The estimate before the first sample. Shorter than the recommended 333 ms (6.2.2), since nodes are usually
- * near each other.
+ * The assumed round-trip time before the first sample. RFC 9002 (6.2.2) recommends 333 ms, but nodes are
+ * usually near each other.
  */
 const INITIAL_RTT_MS = 100;
 const GRANULARITY_MS = 1;

@@ -149,7 +149,9 @@ export class LinkSession implements Session {
     return this.#live;
   }
 
-  /** The current packet space. Undefined while the peer cannot be reached. */
+  /**
+   * The keys, path and packet numbers from the latest handshake. Undefined while the peer cannot be reached.
+   */
   get space(): PacketSpace | undefined {
     return this.#space;
   }
@@ -228,8 +230,9 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Whether the peer answers a ping within `pingIntervalMs`. Other packets do not prove that the peer is
-   * alive: it may have crashed after it sent them. Concurrent calls share their pings.
+   * Pings the peer and resolves with true if it answers within `pingIntervalMs`. Only that answer proves that
+   * the peer is alive, because any other packet may have been sent before a crash. Concurrent calls share
+   * their pings.
    */
   answers(): Promise<boolean> {
     return this.#probe ??= this.roundTrip(PROBE_PINGS, this.#node.options.pingIntervalMs / PROBE_PINGS).then(
@@ -241,9 +244,9 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Starts or continues the session in `space`. `peerReceived` has, for each lane, the number of the next
-   * fragment that the peer expects. Returns false if the peer claims to have received fragments that were
-   * never sent.
+   * Starts or resumes the session in a new packet space. `peerReceived[lane]` is the number of the next
+   * fragment that the peer expects on that lane. Returns false if the peer claims to have received fragments
+   * that were never sent.
    */
   attach(space: PacketSpace, peerReceived: readonly number[]): boolean {
     this.detach();
@@ -264,7 +267,9 @@ export class LinkSession implements Session {
     return true;
   }
 
-  /** Closes the packet space. Frames wait until `attach()` is called with a new one. */
+  /**
+   * Closes the session's `PacketSpace`. Outgoing frames stay queued until `attach()` provides a new space.
+   */
   detach(): void {
     this.#space?.close();
     this.#space = undefined;
@@ -318,8 +323,8 @@ export class LinkSession implements Session {
   sayEnd(): void {
     const space = this.#space;
     if (space === undefined) return;
-    // On a lossless path, ignores the limit for bytes in flight. The limit only protects later packets from
-    // delay, which no longer matters once this node stops.
+    // On a lossless path, ignores the limit for bytes in flight. There the limit only keeps later packets
+    // from being delayed, and this node is about to stop sending.
     this.#flush(this.#node.lossless);
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
       space.transmit({ ack: undefined, ping: false, end: 0, datagrams: [], fragments: [] });
@@ -452,7 +457,7 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Calls `writable` on the services for each lane that has refused a frame and has room again. A lane has
+   * Tells the services, by calling `writable`, that a lane which refused a frame has room again. A lane has
    * room when its queue is at most half full and the refused frame fits.
    */
   #announceRoom(): void {

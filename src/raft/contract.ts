@@ -34,8 +34,8 @@ export interface RaftPart {
   /** The replicated map. Throws `unsupported` on a witness, which does not hold the state. */
   readonly map: ReplicatedMap;
   /**
-   * Raft's source for public URLs, draining states and load. Set by `ClusterManager`, which is created after
-   * Raft.
+   * Tells Raft the nodes' public URLs, which nodes are draining, and this node's load. Set by
+   * `ClusterManager`, which is created after Raft.
    */
   knowledge: NodeKnowledge;
   readonly isLeader: boolean;

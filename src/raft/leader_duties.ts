@@ -27,7 +27,7 @@ export class LeaderDuties {
   readonly #leases = new LeaseKeeper();
   readonly #handover = new Handover();
   /**
-   * The index of the last entry that this class has proposed. It proposes nothing else until that entry is
+   * The index of the last entry that this class has proposed. The next proposal waits until that entry is
    * applied.
    */
   #lastIndex = 0;
@@ -101,8 +101,8 @@ export class LeaderDuties {
     const [raftId = NO_ID] = others, identity = peers.byRaftId(raftId)?.identity;
     if (others.length !== 1 || identity === undefined) return this.#handover.reset();
     if (!this.#handover.isDue(roster.score(), identity.score, clock.now())) return;
-    // Waits until the other node has all committed entries, because a leader accepts no writes while it hands
-    // over.
+    // Delays the leadership transfer until the successor has all committed entries. This keeps the transfer
+    // short, which matters because the leader accepts no writes during a transfer.
     if (member.matchOf(raftId) < member.raw.status().commit) return;
     this.#handover.reset();
     member.raw.transferLeader(raftId);

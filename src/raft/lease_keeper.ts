@@ -1,4 +1,4 @@
-/** Decides on the leader which leases have expired. The replicated state itself has no clock. */
+/** Detects expired leases. This code runs on the leader, because the replicated state has no clock. */
 import type { ReplicatedState } from "./state/replicated_state.ts";
 
 /**
@@ -14,8 +14,9 @@ interface Watched {
 }
 
 /**
- * The leader counts a lease's TTL from when it first sees the grant or latest renewal. A new leader, or one
- * that was suspended, restarts every TTL. No lease expires early because of another node's clock.
+ * Decides on the leader when leases expire. A lease's TTL starts when the leader first sees the grant or the
+ * latest renewal. Every TTL restarts when the leader changes or resumes after being suspended. Only the
+ * leader's clock is used, so clock skew between nodes cannot end a lease early.
  */
 export class LeaseKeeper {
   readonly #watched = new Map<string, Watched>();
@@ -26,7 +27,7 @@ export class LeaseKeeper {
     this.#watched.clear();
   }
 
-  /** The leases that have expired. `now`: ms of a monotonic clock. */
+  /** Yields the leases that have expired. `now` is the time of a monotonic clock, in ms. */
   *expired(
     state: Pick<ReplicatedState, "leases">,
     now: number,

@@ -19,7 +19,9 @@ export interface RaftNodeOptions {
    * 60,000.
    */
   readonly voterReplaceAfterMs: number;
-  /** How many nodes must be connected before they form a cluster. Default: all nodes in the node's list. */
+  /**
+   * How many nodes must be connected before they form a cluster. Default: all nodes in the option `nodes`.
+   */
   readonly bootstrapExpect: number | undefined;
 }
 
@@ -32,7 +34,8 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
 };
 
 /**
- * Maximum number of nodes in a node's list, counting the node itself. The cluster itself can have more nodes.
+ * Maximum number of nodes in the option `nodes`, counting this node too. The cluster can grow beyond this
+ * number.
  */
 export const LISTED_NODES_MAX = 256;
 /** The nodeId under which a Redis witness appears in the list of members. No node may use this nodeId. */

@@ -15,7 +15,9 @@ export interface ClaimsOptions {
   readonly logger: Logger;
   /** See `IdIndex`. */
   readonly seed: number;
-  /** See `HybridClock`. */
+  /**
+   * The `HybridClock` ignores a peer's stamp that is more than this many ms ahead of the local wall clock.
+   */
   readonly clockSkewMaxMs: number;
 }
 
@@ -28,7 +30,7 @@ export class Claims {
   /** This node's `Owner` object in the table. */
   readonly self: Owner;
   readonly stamps: HybridClock;
-  /** The changes of this node's own claims. */
+  /** Records the changes to this node's own claims. */
   readonly log: ChangeLog = new ChangeLog();
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -53,14 +55,14 @@ export class Claims {
     const { table, self } = this;
     let stamp = this.stamps.next();
     const winner = table.winner(id);
-    // The new claim must win against the current winner, even if `stamps.observe()` ignored the winner's
-    // stamp for being too far in the future.
+    // The new claim needs a higher stamp than the current winner. `stamps.next()` does not guarantee that,
+    // because `stamps.observe()` ignores stamps that are too far in the future.
     if (winner !== NONE) stamp = Math.min(STAMP_MAX, Math.max(stamp, table.stampAt(winner) + 1));
     table.put(self, id, handle, stamp, value);
     this.log.put(id, handle, stamp, value);
-    // Stamps cannot exceed STAMP_MAX, so a claim with that stamp may tie with another claim and lose at once.
-    // The listeners are then called in a microtask, so that `put()` returns before its caller learns of the
-    // loss.
+    // A new claim normally wins, because it gets a higher stamp than the current winner. At STAMP_MAX the
+    // stamps may tie, so the new claim may lose at once. The microtask lets `put()` return before the
+    // listeners report that loss to its caller.
     if (stamp === STAMP_MAX) queueMicrotask(() => this.changed(id));
     else this.changed(id);
   }
@@ -72,7 +74,7 @@ export class Claims {
     if (changed) this.changed(id);
   }
 
-  /** Calls `listener` with each id whose winner was added, changed or removed. */
+  /** Calls `listener` with an id whenever the winning claim on that id is added, changed or removed. */
   onChange(listener: (id: string) => void): Unsubscribe {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
@@ -83,7 +85,8 @@ export class Claims {
   }
 
   /**
-   * Calls a callback and logs its errors, so that they do not end the session whose frame is being applied.
+   * Runs `call`, and catches and logs any error. An uncaught error would end the session with the peer that
+   * sent the current frame.
    */
   guard(name: string, call: () => void): void {
     try {
@@ -97,8 +100,8 @@ export class Claims {
   }
 
   /**
-   * Frees the memory of dropped claims in the next turns of the event loop, and calls the listeners for the ids
-   * whose winner was dropped.
+   * Frees the memory of dropped claims in the next turns of the event loop. If a dropped claim was the one in
+   * effect for its id, calls the listeners with that id.
    */
   sweepLater(): void {
     this.#sweeping ??= this.#clock.timer(0, () => {

@@ -6,7 +6,7 @@
 export interface Digest {
   /** How many claims are in the set. */
   count: number;
-  /** The two sums, as unsigned 32-bit numbers. */
+  /** Two sums of the claims' hashes, as unsigned 32-bit numbers. */
   low: number;
   high: number;
 }

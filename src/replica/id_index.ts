@@ -39,8 +39,8 @@ export class IdIndex {
   }
 
   /**
-   * Makes `find(id)` return `slot`. Before this call, the caller must store `id` in `ids[slot]`. If
-   * `find(id)` returned another slot until now, `ids` must still contain `id` in that slot too.
+   * Makes `find(id)` return `slot`. The caller must first store `id` in `ids[slot]`. When moving `id` to a
+   * new slot, the caller must not clear the old slot until after this call.
    */
   set(id: string, slot: number): void {
     const hash = this.#hash(id);

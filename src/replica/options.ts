@@ -16,8 +16,8 @@ export const LOG_BYTES_MAX = 8_388_608;
 /** The maximum number of frames that the change log retains for lagging peers. */
 export const LOG_FRAMES_MAX = 4_096;
 /**
- * The maximum number of unfinished snapshots kept per peer. Beyond it, the claims from the oldest snapshots
- * are dropped.
+ * The maximum number of unfinished snapshots kept per peer. If a peer starts more, this node drops the claims
+ * from the oldest snapshots.
  */
 export const UNFINISHED_SNAPSHOTS_MAX = 8;
 /**

@@ -26,7 +26,10 @@ export class ClaimReceiver {
   #number: number | undefined;
   #inSnapshot = false;
   #requested = false;
-  /** How many snapshots in a row have failed: the digests still differed after them. */
+  /**
+   * The number of consecutive failed snapshots. A snapshot has failed if this node's digest differs from the
+   * peer's digest afterwards.
+   */
   #failures = 0;
   /** How many heartbeats to ignore before the next request for a snapshot. */
   #heartbeatsToIgnore = 0;
@@ -65,8 +68,8 @@ export class ClaimReceiver {
     this.#inSnapshot = true;
     this.#requested = false;
     this.#claims.table.renew(this.owner);
-    // If the peer starts a new snapshot before the previous one was complete, the claims of both snapshots
-    // stay in the table until the new snapshot is complete. So no claim is lost in the meantime.
+    // The peer may abandon a snapshot and start a new one. The table keeps the claims from the abandoned
+    // snapshot until the new one is complete, so that no claim disappears in the meantime.
     this.#claims.table.settle(this.owner, UNFINISHED_SNAPSHOTS_MAX);
     this.#claims.sweepLater();
   }
@@ -95,8 +98,8 @@ export class ClaimReceiver {
   }
 
   /**
-   * Sends the confirmation that the peer requested, if the change has been applied and no snapshot is
-   * pending.
+   * Tells the peer that its changes up to `#toConfirm` have been applied. Does nothing if some of them are
+   * not applied yet, or if a snapshot is pending.
    */
   #confirmIfApplied(): void {
     const number = this.#toConfirm;

@@ -18,13 +18,16 @@ interface ReplicationPeer {
   /** The sequence number of this node's latest change that the peer has confirmed. */
   confirmed: number;
   isSuspect: boolean;
-  /** The confirmations that wait for this peer, oldest first. */
+  /** The pending `Confirmation`s that this peer has not confirmed yet, oldest first. */
   readonly owed: Deque<Confirmation>;
 }
 
 /** A promise that resolves when all peers have applied this node's changes up to `number`. */
 interface Confirmation {
-  /** The last change to confirm. Later calls of `confirmed()` may raise it while `isAsked` is false. */
+  /**
+   * The sequence number of the last change to confirm. Until the peers are asked, further calls of
+   * `confirmed()` may raise this number.
+   */
   number: number;
   /** Whether the peers were asked to confirm the changes. */
   isAsked: boolean;
@@ -51,7 +54,10 @@ export class Replication {
   #behind: Timer | undefined;
   #flushing = false;
 
-  /** Sends its frames on the link port `port`. The caller must pass incoming frames to `frame()`. */
+  /**
+   * `port` is the link port for outgoing replication frames. The caller must pass incoming frames to
+   * `frame()`.
+   */
   constructor(
     port: number,
     claims: Claims,

@@ -36,8 +36,8 @@ export class ClaimSender {
   }
 
   /**
-   * The sequence number of the last change that was sent. The peer does not need earlier changes from the
-   * log.
+   * The sequence number of the last change sent to the peer. The log need not keep earlier changes for this
+   * peer.
    */
   get number(): number {
     return this.#number;

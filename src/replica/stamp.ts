@@ -26,8 +26,8 @@ export class HybridClock {
   readonly #skewMaxMs: number;
   #last = 0;
   /**
-   * Stamps up to this one are certainly not too far ahead of the wall clock. So `observe()` need not read the
-   * clock for each stamp.
+   * The highest acceptable stamp, as computed when `observe()` last read the wall clock. `observe()` reads
+   * the clock again only for a higher stamp.
    */
   #plausibleMax = 0;
 
@@ -47,7 +47,7 @@ export class HybridClock {
 
   /**
    * Advances this clock to a peer's stamp, so that `next()` returns higher stamps. Ignores a stamp that is
-   * more than `skewMaxMs` ahead of the wall clock, so that a peer with a wrong clock cannot advance this one.
+   * more than `skewMaxMs` ahead of the local wall clock, because the peer's clock may be wrong.
    */
   observe(stamp: number): void {
     if (stamp <= this.#last) return;

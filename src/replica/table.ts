@@ -38,20 +38,23 @@ interface Generation {
   readonly digest: Digest;
 }
 
-/** One pass over all slots that frees the claims of dropped generations. */
+/**
+ * The progress of a garbage collection pass. The pass visits every slot and frees the claims whose
+ * `Generation` was dropped.
+ */
 interface Sweep {
   next: number;
   readonly end: number;
-  /** The indexes of the dropped generations that this pass frees. */
+  /** The indexes of dropped generations (see the top of this file). This pass frees their claims. */
   readonly dead: readonly number[];
 }
 
-/** One pass over all slots that counts the claims again. */
+/** The progress of a pass over all slots that recomputes the digests of the claims. */
 interface Recount {
   next: number;
   /**
-   * The recomputed digests, by generation index. Changes to slots that the pass has already visited are
-   * applied here too, so the table may change during the pass.
+   * The recomputed digests, by generation index. The table may change during the recount. When a slot changes
+   * after it was counted, these digests are updated too.
    */
   readonly digests: (Digest | undefined)[];
 }
@@ -60,14 +63,20 @@ const GENERATIONS_MAX = 65_535;
 const SLOTS_AT_FIRST = 256;
 
 export class ClaimTable {
-  /** Maps an id to the slot of the strongest claim on that id. */
+  /** Maps an id to the slot of its strongest claim, which is the claim with the latest stamp. */
   readonly #heads: IdIndex;
   /** Maps a slot to the slot of the next weaker claim on the same id. */
   readonly #weaker = new Map<number, number>();
-  /** The generations by index. Undefined for dropped ones. */
+  /**
+   * All generations. A generation is a group of one owner's claims that are dropped together. The entry of a
+   * dropped generation is undefined.
+   */
   readonly #generations: (Generation | undefined)[] = [];
   readonly #freeGenerations: number[] = [];
-  /** The indexes of dropped generations that slots may still refer to. */
+  /**
+   * The indexes in `#generations` of dropped generations. They cannot be reused yet, because slots may still
+   * refer to them.
+   */
   #dead: number[] = [];
   #sweep: Sweep | undefined;
   #recount: Recount | undefined;
@@ -88,7 +97,7 @@ export class ClaimTable {
     this.#heads = new IdIndex(this.#ids, seed);
   }
 
-  /** Creates an owner without claims. */
+  /** Creates an `Owner` for the node `nodeId`. The new owner has no claims yet. */
   open(nodeId: string): Owner {
     const owner: Owner = { nodeId, generations: [] };
     this.renew(owner);
@@ -110,7 +119,10 @@ export class ClaimTable {
     owner.generations.push(generation);
   }
 
-  /** Drops all but the newest `keep` generations of `owner`. */
+  /**
+   * Keeps the claims in the newest `keep` generations of `owner` (see `renew()`), and drops the owner's older
+   * claims.
+   */
   settle(owner: Owner, keep = 1): void {
     for (const generation of owner.generations.splice(0, Math.max(0, owner.generations.length - keep))) {
       this.#generations[generation.index] = undefined;
@@ -192,8 +204,8 @@ export class ClaimTable {
     const cut = (): void => {
       found = [...new Set(found)].sort().slice(0, limit);
     };
-    // Set when `limit` ids have been found. Ids after `last` cannot be among the first `limit` ones and are
-    // skipped.
+    // After a `cut()` that leaves `limit` ids, `last` is the highest of them. The loop skips higher ids,
+    // because they cannot be in the result.
     let last: string | undefined;
     for (let slot = 0; slot < this.#ids.length; slot++) {
       const id = this.#ids[slot] as string;
@@ -221,8 +233,8 @@ export class ClaimTable {
   }
 
   /**
-   * Stores `owner`'s claim on `id`, replacing its earlier one. Returns whether the owner or handle of the
-   * winning claim changed.
+   * Stores `owner`'s claim on `id`, replacing any earlier claim by `owner` on that id. Returns true if the
+   * winning claim on `id` now has a different owner or handle.
    */
   put(owner: Owner, id: string, handle: number, stamp: number, value = ""): boolean {
     const generation = owner.generations.at(-1);
@@ -233,8 +245,8 @@ export class ClaimTable {
       this.#heads.set(id, slot);
       return true;
     }
-    // If the previous winner was dropped, listeners have not been notified yet, so any new winner counts as a
-    // change.
+    // The previous winner may belong to a dropped generation. Listeners do not know yet that this claim is
+    // gone, so any new winner counts as a change.
     const isDropped = this.#generationAt(head) === undefined;
     const before = isDropped ? undefined : { owner: this.ownerAt(head), handle: this.handleAt(head) };
     this.#rebuild(id, head, owner, slot);
@@ -252,9 +264,8 @@ export class ClaimTable {
   }
 
   /**
-   * Frees the claims of dropped generations incrementally. `slots` limits how many slots one call visits.
-   * Calls `gone` with each id whose winner has changed because a claim was dropped. Returns true when the
-   * memory of all dropped claims is free.
+   * Incrementally frees the memory of dropped claims, visiting at most `slots` slots per call. Calls `gone`
+   * with each id whose winning claim was dropped. Returns true when nothing is left to free.
    */
   sweep(slots: number, gone?: (id: string) => void): boolean {
     if (this.#sweep === undefined) {
@@ -279,9 +290,9 @@ export class ClaimTable {
   }
 
   /**
-   * Recounts the claims incrementally. `slots` limits how many slots one call visits. The call that reaches
-   * the last slot corrects the stored counts and digests, and returns the owners for which they were wrong.
-   * All other calls return undefined.
+   * Verifies each owner's stored claim count and digest by recomputing them. The work is spread over several
+   * calls, each of which visits at most `slots` slots. The last call corrects any wrong values and returns
+   * the affected owners. Earlier calls return undefined.
    */
   recount(slots: number): Set<Owner> | undefined {
     const recount = this.#recount ??= { next: 0, digests: [] };

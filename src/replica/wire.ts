@@ -79,7 +79,10 @@ const WITH_VALUE = 2;
 /** The highest handle, 2^47 - 1. The router's frames store a handle and a flag together in six bytes. */
 export const HANDLE_MAX = 140_737_488_355_327;
 
-/** Whether a frame belongs to a replicated table. A service can use other first bytes for its own frames. */
+/**
+ * Whether the frame's first byte marks it as a frame of a replicated table. A service can use the remaining
+ * values of that byte for its own frames.
+ */
 export function isReplicaFrame(frame: Uint8Array): boolean {
   return (frame[0] as number) <= CONFIRMED;
 }

@@ -17,8 +17,8 @@ import { Delivery } from "./delivery.ts";
 import { isCloseCode } from "./frames.ts";
 
 /**
- * Checks a message and its options, and returns the delivery. `wants` is the response expected from the
- * client. Its default depends on the `acknowledge` option.
+ * Validates a message and its options, and creates a `Delivery`. `wants` is the response expected from the
+ * client. By default, that is an acknowledgement if `options.acknowledge` is true, and otherwise nothing.
  */
 export function deliveryOf(
   data: string | Uint8Array,

@@ -12,7 +12,7 @@ interface ClientCall {
   readonly end: Done;
 }
 
-/** The messages that this node's SDK clients have to acknowledge or to reply to. */
+/** Tracks the messages that await an acknowledgement or a reply from an SDK client of this node. */
 export class ClientCalls {
   readonly #clock: Pick<Clock, "now">;
   readonly #calls = new Map<number, ClientCall>();
@@ -26,7 +26,10 @@ export class ClientCalls {
     this.#deadlines = new Deadlines(clock, ({ end }) => end("timeout"));
   }
 
-  /** Sends a message to an SDK client. Calls `done` once, with `acknowledged` if the client has answered. */
+  /**
+   * Sends a message to an SDK client and calls `done` once with the outcome. The outcome is `acknowledged` if
+   * the client has answered.
+   */
   send(outbox: Outbox, { data, wants, remainingMs, messageId }: Message, done: Done): void {
     if (!outbox.open) return done("closed");
     const number = this.#lastNumber = (this.#lastNumber + 1) >>> 0;
@@ -40,8 +43,8 @@ export class ClientCalls {
     const call = { outbox, end };
     this.#calls.set(number, call);
     outbox.openRequests++;
-    // If the message has a `messageId`, keeps waiting for the client past the deadline. The sender may retry
-    // with the same id, and a late acknowledgement then settles the retry.
+    // If the message has a `messageId`, keeps waiting for the client's acknowledgement after the deadline.
+    // The sender may retry with the same id, and a late acknowledgement then settles the retry.
     const waitMs = messageId === undefined ? remainingMs : Math.max(remainingMs, this.#rememberMs);
     const deadline = this.#deadlines.add(call, this.#clock.now() + waitMs);
     const unsubscribe = outbox.whenClosed(() => end("closed"));

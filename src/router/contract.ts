@@ -36,9 +36,9 @@ export interface DeliverOptions {
    */
   readonly acknowledge?: boolean;
   /**
-   * An id for this message, of 1 to 64 bytes. If you send a message again with the same id, the client's node
-   * does not deliver it twice to the same socket. That node remembers for a minute which messages have
-   * arrived. After a client has reconnected, it may get the message again.
+   * An id that makes it safe to retry this message: 1 to 64 bytes. The client's node remembers the id for a
+   * minute after delivery, and drops further messages with that id for the same socket. A client that has
+   * reconnected has a new socket, so it may get the message again.
    */
   readonly messageId?: string;
 }
@@ -47,11 +47,12 @@ export interface DeliverOptions {
 export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
 
 /**
- * Waits until this node has discovered its peers. Calls resolve in order, each with the remainder of its
- * `timeoutMs`, or with undefined if none was given. Rejects with `timeout`, `aborted` or `not-running`.
+ * Waits until this node has discovered its peers. Resolves with the unused part of `timeoutMs`, or with
+ * undefined if no timeout was given. Concurrent calls resolve in the order in which they were made. Rejects
+ * with `timeout`, `aborted` or `not-running`.
  *
- * Pass `timeoutMs` only if the application has set it. If the default timeout applied here, one unresponsive
- * node could use all of it up, and no node would get the message.
+ * Pass `timeoutMs` only if the application has set it. Waiting for one unresponsive peer could use up the
+ * whole default timeout, which would leave no time to send the message to the healthy nodes.
  */
 export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
 
@@ -70,7 +71,8 @@ export interface RouterOptions {
   /** How long the owner remembers the `messageId` of a message that has arrived, in milliseconds. */
   readonly rememberMs: number;
   /**
-   * The maximum number of message ids that the owner keeps for deduplication. The oldest are evicted first.
+   * The maximum number of message ids that the receiving node keeps for deduplication. The oldest are evicted
+   * first.
    */
   readonly rememberedMessagesMax: number;
 }
@@ -94,8 +96,8 @@ export interface InFlight {
 }
 
 /**
- * The response that a message requires from the client. Only SDK clients can `acknowledge` or `reply`. Frames
- * contain the index of a value, so add new values at the end.
+ * The responses that a message can require from the client. Only SDK clients can `acknowledge` or `reply`.
+ * Frames encode each value as its index in this list, so add new values at the end.
  */
 export const WANTS = ["nothing", "acknowledge", "reply"] as const;
 export type Wants = typeof WANTS[number];

@@ -20,17 +20,20 @@ export interface Message {
 }
 
 /**
- * The owner's answer to one call. `held`: the client is slow, and the owner has not accepted the message. The
- * owner will tell the caller when to send the message again.
+ * The answer to one call, from the node that owns the connection. `held` means that this owner has refused
+ * the message because the client is slow. The owner will tell the caller when to send the message again.
  */
 export type Answer = Outcome | "held";
 
-/** Receives the answer to one call. `reply` is set if the call wants one and the outcome is `acknowledged`. */
+/**
+ * Receives the answer to one call. `reply` is set if the call expects a reply from the client and the outcome
+ * is `acknowledged`.
+ */
 export type Done = (answer: Answer, reply?: ReplyData) => void;
 
 /**
- * Transports calls to the node that owns their target connections. There are two kinds: `PeerCalls` for a
- * peer, and `LocalDelivery` for this node's own connections.
+ * A carrier takes each call to the node that owns the target connection. There are two implementations:
+ * `PeerCalls` for a peer's connections, and `LocalDelivery` for this node's own.
  */
 export interface Carrier {
   /** The node that owns the target connections. */
@@ -40,8 +43,9 @@ export interface Carrier {
   /** Must be called when a call ends before its answer arrives. A late answer is then ignored. */
   forget(call: Call): void;
   /**
-   * Calls `listener` once, when the slow connection with this handle accepts messages again or closes, or
-   * when the session with its owner ends. Replaces any earlier listener for the handle.
+   * Waits until the slow connection `handle` accepts messages again, then calls `listener` once. The wait
+   * also ends if the connection closes or the session with the owner ends. Replaces any earlier listener for
+   * the handle.
    */
   whenWritable(handle: number, listener: () => void): void;
 }
@@ -107,7 +111,8 @@ export class Delivery implements Message {
   }
 
   isLongerThan(bytesMax: number): boolean {
-    // A UTF-16 code unit takes at most three bytes of UTF-8, so most texts need not be measured.
+    // A UTF-16 code unit takes at most three bytes of UTF-8. If the text fits even in that worst case, there
+    // is no need to count its bytes.
     if (this.#payload === undefined && (this.#text ?? "").length * 3 <= bytesMax) return false;
     return this.bytes > bytesMax;
   }
@@ -135,8 +140,8 @@ export class Call {
   readonly connectionId: string;
   outcome: Outcome | undefined = undefined;
   /**
-   * `waiting`: the call waits in its flow. `carried`: the call was passed to `carrier`, which has not
-   * answered it yet.
+   * `waiting`: the call is in its connection's queue (see flows.ts). `carried`: the call was passed to
+   * `carrier`, which has not answered yet.
    */
   state: "new" | "waiting" | "carried" = "new";
   /** The call's node-wide sequence number. A connection gets its messages in this order. */
@@ -183,8 +188,8 @@ function unshared(data: Uint8Array): Bytes {
   return isUnshared(data) ? data : new Uint8Array(data);
 }
 
-// Returns false if `data` is in shared memory. This check is slow on Bun, where reading `buffer` allocates an
-// object. So it is only made for messages to this node's own sockets.
+// Returns false if `data` is in shared memory. Only messages to this node's own sockets are checked, because
+// the check is slow on Bun, where reading `buffer` allocates an object.
 function isUnshared(data: Uint8Array): data is Bytes {
   return data.buffer instanceof ArrayBuffer;
 }

@@ -15,14 +15,15 @@ type Blocked =
   | "lookup"
   /** The known owner does not have the connection or cannot be reached. The flow waits for a new route. */
   | "route"
-  /** The client is slow, and the owner does not accept messages for it now. */
+  /** The client reads too slowly. The flow waits until the client's node accepts more messages. */
   | "writable";
 
 /**
  * This node's pending calls to one connection. A flow keeps them in order:
- * - All calls in flight were sent to the same owner with the same handle, and the lane keeps their order.
+ * - All calls in flight go to the same socket (`handle`) on the same node, and the link delivers them in
+ *   order.
  * - Calls that need a retry wait until no call is in flight. They are then sent before all later calls.
- * - New calls wait behind the calls that already wait.
+ * - New calls queue behind the waiting calls.
  */
 class Flow {
   readonly connectionId: string;
@@ -35,16 +36,17 @@ class Flow {
   handle = 0;
   blocked: Blocked | undefined = undefined;
   /**
-   * True if further `held` answers must not block the flow. If a client is slow, its owner answers `held` to
-   * every call in flight, but later sends only one `writable`. So only the first `held` blocks the flow and
-   * sets this field. The field is also set when a call in flight times out or is aborted. That call's answer
-   * is ignored and may be the first `held`, so the flow could otherwise wait for a `writable` that it has
-   * already missed. `restart()` clears the field.
+   * Whether further `held` answers must not block the flow. The owner of a slow client answers `held` to
+   * every call in flight, but later sends only one `writable`. If the flow blocked after that `writable`, it
+   * would wait in vain. This field is therefore set in two cases, until `restart()` clears it:
+   * - The first `held` has blocked the flow.
+   * - A call in flight timed out or was aborted. The flow ignores that call's answer, which may be the first
+   *   `held`.
    */
   held = false;
   /**
-   * With `refusedHandle`: the most recent route whose node was unreachable or did not have the connection.
-   * The flow does not retry this route.
+   * `refusedBy` and `refusedHandle` identify the last route that failed: its node was unreachable or did not
+   * have the connection. The flow does not retry this route.
    */
   refusedBy: Carrier | undefined = undefined;
   refusedHandle = 0;
@@ -52,7 +54,7 @@ class Flow {
   advancing = false;
   /** The queue: calls that were not sent yet, or that `restart()` has put back. */
   #waiting: Set<Call> | undefined = undefined;
-  /** Calls that were not delivered and must be sent again. */
+  /** Calls that were sent but not delivered. `restart()` puts them back into the queue. */
   #returned: Set<Call> | undefined = undefined;
 
   constructor(connectionId: string) {
@@ -161,7 +163,10 @@ export class Flows {
     return this.#local.budget.used + this.#unplaced.used;
   }
 
-  /** Sends the calls of a delivery. Calls to the same peer share a frame, unless they wait in a flow. */
+  /**
+   * Sends a message to each of its target connections. Connections on the same peer share one frame, except
+   * those for which the message has to be queued.
+   */
   send(delivery: Delivery): void {
     const only = delivery.calls.length === 1 ? delivery.calls[0] : undefined;
     if (only !== undefined) this.#place(only)?.hand(delivery.calls);
@@ -169,7 +174,7 @@ export class Flows {
     if (delivery.open > 0) delivery.deadline = this.#deadlines.add(delivery, delivery.expiresAt);
   }
 
-  /** Ends a delivery: all its calls that have no outcome yet get `outcome`. */
+  /** Ends a delivery. Each of its pending calls ends with `outcome`. */
   end(delivery: Delivery, outcome: Outcome): void {
     for (const call of delivery.calls) this.#giveUp(call, outcome);
   }
@@ -199,9 +204,9 @@ export class Flows {
   }
 
   /**
-   * Decides where to send a new call. If the call can go to a peer now, returns that peer's `PeerCalls`,
-   * whose `hand()` must be called next. Returns undefined if the call was sent to a local connection, was
-   * queued or has ended.
+   * Decides where to send a new call. If the call can go to a peer now, returns that peer's `PeerCalls`, and
+   * the caller must then invoke `PeerCalls.hand()`. Returns undefined if the call was sent to a local
+   * connection, was queued or has ended.
    */
   #place(call: Call): PeerCalls | undefined {
     call.order = this.#order++;
@@ -227,8 +232,8 @@ export class Flows {
   }
 
   /**
-   * Returns `route` if a call of `flow` can be sent there now. If not, returns undefined, and `#advance` runs
-   * as soon as the flow can continue.
+   * Returns `route` if `flow` can send on that route now. Otherwise returns undefined, and `#advance` runs as
+   * soon as the flow can continue.
    */
   #target(flow: Flow, route: Route | undefined): Route | undefined {
     const carrier = route === undefined ? undefined : this.#carrierOf(route);
@@ -254,8 +259,8 @@ export class Flows {
   }
 
   /**
-   * Marks a call as in flight. If the connection is local, sends the call. Otherwise returns the owner's
-   * `PeerCalls`, whose `hand()` must be called next.
+   * Marks a call as in flight. If the connection is local, delivers the call. If a peer owns the connection,
+   * returns that peer's `PeerCalls`, and the caller must send the call with `PeerCalls.hand()`.
    */
   #carry(call: Call, flow: Flow, route: Route): PeerCalls | undefined {
     call.state = "carried";
@@ -306,7 +311,8 @@ export class Flows {
     do {
       if (flow.inFlight === 0) flow.restart();
       if (!flow.stalled) this.#drain(flow);
-      // Repeats if calls were refused synchronously and must be sent again, unless the flow is now blocked.
+      // A call that was refused synchronously may need a retry. No later answer would trigger that retry, so
+      // this loop does.
     } while (flow.inFlight === 0 && flow.blocked === undefined && flow.waits);
     flow.advancing = false;
     this.#closeIfIdle(flow);
@@ -326,7 +332,10 @@ export class Flows {
 
   // --- Answers to calls ---
 
-  /** Handles a carrier's answer to a call. `unsent` means that the session ended before the call was sent. */
+  /**
+   * Retries or settles a call, depending on the answer from the connection's owner. `unsent` means that the
+   * session ended before the call was sent.
+   */
   answered(call: Call, answer: Answer | "unsent"): void {
     if (call.outcome !== undefined) return;
     if (answer === "held" || answer === "not-found" || answer === "unsent") this.#retry(call, answer);
@@ -353,7 +362,10 @@ export class Flows {
     this.#settle(call, outcome);
   }
 
-  /** Gives a call its outcome. If the call's carrier has not answered yet, call `Carrier.forget()` first. */
+  /**
+   * Ends `call` with `outcome`. If the carrier has not answered yet, `Carrier.forget()` must run before this
+   * method.
+   */
   #settle(call: Call, outcome: Outcome): void {
     const { delivery } = call;
     call.outcome = outcome;
@@ -383,7 +395,10 @@ export class Flows {
     return latest?.nodeId ?? this.#directory.lookup(connectionId)?.nodeId ?? null;
   }
 
-  /** Requeues a call in its flow. Only for calls that are known not to have been delivered. */
+  /**
+   * Puts a call back into its connection's queue, to be sent again. The caller must be sure that the message
+   * was not delivered.
+   */
   #retry(call: Call, why: "held" | "not-found" | "unsent"): void {
     const flow = this.#flows.get(call.connectionId);
     const { carrier } = call;
@@ -426,8 +441,8 @@ export class Flows {
     const heard = (route: Route | undefined): void => {
       if (flow.blocked !== "lookup" || this.#flows.get(flow.connectionId) !== flow) return;
       if (route !== undefined) return this.#unblock(flow);
-      // The flow stays blocked during this loop. In an unblocked flow, ending a call would start another
-      // lookup.
+      // Keep the flow blocked during this loop. Otherwise, each `#giveUp()` would start a new lookup for the
+      // remaining calls.
       for (const call of flow.waiting()) this.#giveUp(call, "not-found");
     };
     this.#directory.resolve(flow.connectionId).then(heard, () => heard(undefined));

@@ -13,9 +13,11 @@
  * message, as an index of WANTS.
  *
  * A target is one connection to which a message is sent. The sending node gives each target the session's
- * next sequence number, and `first` is the sequence number of a frame's first target. Equal answers to
- * consecutive targets form one run, even if the targets belong to different frames. A frame has one payload
- * for all its targets.
+ * next sequence number, and `first` is the sequence number of a frame's first target. A frame has one payload
+ * for all its targets. For `handle` and `starts`, see `MessageTarget`.
+ *
+ * Answers are run-length encoded: consecutive targets with the same answer share one entry (a run), even if
+ * the targets were sent in different frames.
  */
 import { decodeFromClient, encodeReply, type ReplyData } from "../client_protocol.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
@@ -38,7 +40,10 @@ const REPLY_BYTES = 7;
 /** The flag bit that marks a text message. */
 const TEXT = 1;
 
-/** The codes in an answers frame that are not outcomes. (The code of an outcome is its index in OUTCOMES.) */
+/**
+ * Control codes in the frame with which an owner answers calls. All other codes in that frame are delivery
+ * outcomes, encoded as indexes into OUTCOMES.
+ */
 export const RUN = {
   /**
    * The owner has not accepted the message, because the client is slow. The caller must send it again after
@@ -46,11 +51,11 @@ export const RUN = {
    */
   held: 32,
   /**
-   * The caller can now send the held messages again. Here, `first` is the handle of the connection that was
-   * slow.
+   * A slow connection accepts messages again, so the caller can resend the messages that were answered with
+   * `held`. `Run.first` is the handle of that connection.
    */
   writable: 33,
-  /** Reports that the owner is closing the connection. `first` identifies the close request. */
+  /** The owner is closing the connection. The field `Run.first` holds the number of the close request. */
   closing: 34,
   /** The owner does not have the connection. `first` identifies the close request. */
   notClosing: 35,
@@ -61,8 +66,8 @@ export interface MessageTarget {
   /** Below 2^47. */
   readonly handle: number;
   /**
-   * True if the caller has no other message to this connection in flight. The caller has then received all
-   * `held` answers for earlier messages.
+   * True if the caller has no other message to this connection in flight. To keep messages in order, an owner
+   * that has refused one message (`RUN.held`) also refuses later ones until it sees this flag.
    */
   readonly starts: boolean;
 }
@@ -162,9 +167,12 @@ export function decodeClientReply(frame: Bytes): { number: number; data: ReplyDa
   return { number: take(frame, 1, 6), data: reply.data };
 }
 
-/** An answer shared by `count` consecutive calls or close requests, starting at number `first`. */
+/**
+ * One answer for `count` consecutively numbered requests, starting at number `first`. A request is either a
+ * call or a request to close a connection.
+ */
 export interface Run {
-  /** An index of OUTCOMES or a value of RUN. */
+  /** The answer as a number: an index into `OUTCOMES`, or one of the `RUN` constants. */
   readonly code: number;
   readonly first: number;
   count: number;

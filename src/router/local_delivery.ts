@@ -14,13 +14,16 @@ import { RememberedMessages } from "./remembered_messages.ts";
 /** `#holds` is swept for stale entries only once it reaches this size. */
 const SWEEP_SIZE_MIN = 1_024;
 
-/** Tracks the peers whose messages a slow connection has refused. Only used with `slowConsumer: "wait"`. */
+/**
+ * Tracks the peers whose messages this node has refused because the receiving client is slow. Only used with
+ * `slowConsumer: "wait"`.
+ */
 interface Hold {
   /**
-   * Peers to which this node has answered `held`. Messages that such a peer already had in flight get `held`
-   * too, so that they do not overtake the refused one. A message with the `starts` flag shows that the peer
-   * has received all these answers, and removes the peer from this set. The peer is also removed when the
-   * connection or the session ends.
+   * The peers that have had a message refused with the answer `held`. This node refuses their later messages
+   * too, so that messages in flight cannot overtake the refused one. Once a peer has received all the
+   * refusals, it sets the `starts` flag on its next message. A peer leaves this set when that message
+   * arrives, or when the connection or the session ends.
    */
   readonly marked: Set<Answers>;
   /** Peers that must be told when the connection accepts messages again. */
@@ -36,10 +39,16 @@ export class LocalDelivery implements Carrier {
   readonly #clock: Pick<Clock, "now">;
   readonly #options: RouterOptions;
   readonly #remembered: RememberedMessages;
-  /** For each slow connection, by its handle: the peers whose messages were not accepted. */
+  /**
+   * The peers whose messages this node has refused because the receiving client is slow. Keyed by the handle
+   * of that client's connection.
+   */
   readonly #holds = new Map<number, Hold>();
   #sweepSize = SWEEP_SIZE_MIN;
-  /** Maps a slow connection's handle to the callback that resumes this node's flow to that connection. */
+  /**
+   * For each slow connection, by its handle: the callback that resumes sending this node's own messages to
+   * that connection.
+   */
   readonly #waitingFlows = new Map<number, () => void>();
 
   constructor(
@@ -70,13 +79,14 @@ export class LocalDelivery implements Carrier {
       bytes: payload.byteLength,
       messageId,
       wants,
-      // The frame's transit time is unknown, so the remaining time is measured from its arrival.
+      // This node does not know how long the frame was in transit, so the full `remainingMs` counts from now.
       remainingMs: frame.remainingMs,
     };
     let next = frame.first;
     for (const { handle, starts } of frame.targets) {
       const number = next++;
-      // Must not refer to `message` or `frame`, or a slow client would keep the whole packet in memory.
+      // This callback lives as long as the message waits for a slow client. It must not capture `message` or
+      // `frame`, which would keep the whole packet in memory.
       const done: Done = (answer, reply) => {
         if (reply === undefined || wants !== "reply") return peer.push(codeOf(answer), number);
         const refused = peer.reply(number, reply);
@@ -134,8 +144,8 @@ export class LocalDelivery implements Carrier {
   whenWritable(handle: number, listener: () => void): void {
     const outbox = this.#outbox(handle);
     if (outbox === undefined) return;
-    // While the connection is slow, many flows to it can start and end, one after the other. All these flows
-    // share one listener on the outbox.
+    // A flow (the pending calls to one connection) can end and be replaced many times while the outbox is
+    // full. Keep one listener on the outbox, and let it wake only the latest flow.
     const isListening = this.#waitingFlows.has(handle);
     this.#waitingFlows.set(handle, listener);
     if (isListening) return;
@@ -152,7 +162,10 @@ export class LocalDelivery implements Carrier {
     return this.#directory.outbox(handle);
   }
 
-  /** Sends a message, unless a message with the same `messageId` has arrived or is being sent. */
+  /**
+   * Sends a message, unless a message with the same `messageId` was already delivered to this connection or
+   * is in flight.
+   */
   #sendOnce(
     outbox: Outbox,
     handle: number,

@@ -122,8 +122,8 @@ export class NodeRequests implements LinkService {
   }
 
   /**
-   * Resolves with the reply of a node, which may be this one. Requests of this node to one other node arrive
-   * in the order of the calls. Rejects with `node-lost` if the node is not connected or fails, with
+   * Sends a request to node `nodeId`, which may be this node, and resolves with the reply. Requests to the
+   * same peer arrive in order. Rejects with `node-lost` if the target node is not connected or fails, with
    * `unsupported` if it has no handler for the topic, and with `handler-failed` if its handler failed. May
    * also reject with `timeout`, `aborted`, `backpressure`, `too-large`, `invalid-option` or `not-running`.
    */
@@ -153,8 +153,9 @@ export class NodeRequests implements LinkService {
   }
 
   /**
-   * Makes the same request to the nodes that `nodeIds` returns. Resolves with the reply or the error of
-   * each, by nodeId. Calls of this method keep their order, but a later `request()` may overtake them.
+   * Sends the same request to every node in `nodeIds()`. Resolves with a map from each nodeId to that node's
+   * reply or error. Requests from successive `requestAll()` calls are sent in order, but a later `request()`
+   * may overtake them.
    */
   async requestAll(
     nodeIds: () => Iterable<string>,
@@ -272,7 +273,8 @@ export class NodeRequests implements LinkService {
   }
 
   #askSelf({ topic, data, timeoutMs, signal }: Question): Promise<string | Bytes | FlotillaError> {
-    // A dummy session. Each request gets a new one, so the limit of requests per session does not apply.
+    // `#replies` tracks requests by session, but a node has no session with itself. So each local request
+    // gets its own dummy session, and never reaches the per-session request limit.
     const self = { live: true };
     // The local handler gets a copy. Otherwise it could modify bytes that `requestAll()` has yet to send to
     // other nodes.

@@ -35,7 +35,7 @@ export class PeerCalls implements Carrier {
   /** The `whenWritable()` listener of each slow connection, by handle. */
   readonly #holds = new Map<number, () => void>();
   readonly #queue = new Set<Group>();
-  /** The group of each call in `#queue`. */
+  /** Maps each queued call to the entry of `#queue` that contains the call. */
   readonly #queued = new Map<Call, Group>();
 
   /**
@@ -64,7 +64,10 @@ export class PeerCalls implements Carrier {
     return this.#sent.size + this.#queued.size;
   }
 
-  /** Sends several calls of one delivery in one frame. Queues them if the lane is full. */
+  /**
+   * Sends one message to several of the peer's connections in a single frame. `calls` has one entry for each
+   * connection. Queues the calls if the lane is full.
+   */
   hand(calls: readonly Call[]): void {
     const bytes = (calls[0]?.delivery.payload.byteLength ?? 0) + messageOverheadBytes(calls.length);
     if (bytes > this.session.frameBytesMax) {
@@ -87,7 +90,7 @@ export class PeerCalls implements Carrier {
     }
   }
 
-  /** Throws `malformed` if `run` answers calls that were never sent. */
+  /** Throws `malformed` if the range of answers in `run` includes a call that was never sent. */
   check(run: Run): void {
     if (run.first + run.count <= this.#next) return;
     const range =
@@ -95,7 +98,10 @@ export class PeerCalls implements Carrier {
     throw new FlotillaError("malformed", `cannot read answers from node ${this.session.nodeId}: ${range}`);
   }
 
-  /** Applies one answer from the peer to each call or connection that `run` covers. */
+  /**
+   * Handles an answer from the peer. `run` holds the answer and the range of calls or connections to which
+   * the answer applies.
+   */
   receive(run: Run): void {
     if (run.code === RUN.writable) return this.#endHolds(run.first, run.count);
     const answer = run.code === RUN.held ? "held" : OUTCOMES[run.code];
@@ -103,7 +109,7 @@ export class PeerCalls implements Carrier {
     for (const call of takeRange(this.#sent, run.first, run.count)) this.#answered(call, answer);
   }
 
-  /** Handles the reply of a client to one of the calls. */
+  /** Completes the call that has this sequence number with the client's reply. */
   replied(number: number, data: ReplyData): void {
     const call = this.#sent.get(number);
     if (call === undefined) return;
@@ -161,7 +167,7 @@ export class PeerCalls implements Carrier {
         this.#answered(call, "backpressure");
         continue;
       }
-      // The calls share one payload, so only the first call is charged for it.
+      // The calls share one payload, so its bytes count against the budget only once.
       bytes = 0;
       call.number = -1;
       call.unsent = "backpressure";

@@ -51,10 +51,13 @@ const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
 /** The maximum number of unanswered publications per node. Further ones are not sent to that node. */
 const UNANSWERED_MAX = 10_000;
-/** The polling interval while a publication waits for free client memory, in ms. */
+/** How often a waiting publication checks whether the memory budget for clients has room again, in ms. */
 const PAUSE_MS = 1;
 
-/** The result for a node that has dropped a publication for all its connections, or has not answered. */
+/**
+ * The result for a node that has not answered, or that has dropped the publication without sending it to any
+ * client.
+ */
 const UNCONFIRMED: Published = { connections: 0, unknown: 1 };
 
 /** The sender of a publication: a local connection, or this node itself. */
@@ -71,7 +74,7 @@ export interface Address {
    * The channel on which SDK clients receive the message. If omitted, they receive it outside any channel.
    */
   readonly channel?: string;
-  /** Default: this node itself. */
+  /** The sender of the message. Default: this node itself. */
   readonly sender?: Sender | undefined;
 }
 
@@ -96,7 +99,7 @@ export interface PublisherContext {
 
 export class Publisher implements LinkService {
   readonly #context: PublisherContext;
-  /** Tracks the publications that await a peer's answer. Each answer is that peer's delivery result. */
+  /** Tracks the publications for which a peer has not yet reported its delivery result. */
   readonly #answers: Requests<Published>;
   /** By nodeId. */
   readonly #peers = new Map<string, FrameQueue>();
@@ -104,8 +107,8 @@ export class Publisher implements LinkService {
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
   /**
-   * Resolves when the last waiting publication has been queued for the local clients. Undefined if no
-   * publication is waiting.
+   * Publications wait in a queue while the memory budget for clients is used up. This promise resolves when
+   * that queue's last publication has been handled. Undefined if the queue is empty.
    */
   #passing: Promise<Published> | undefined;
   /** Limits the bytes of the publications that are queued behind `#passing`. */
@@ -242,7 +245,8 @@ export class Publisher implements LinkService {
       reader.end();
       return this.#answers.answered(session, number, { connections, unknown });
     }
-    // A publication that has to wait must not keep its whole packet in memory.
+    // `frame` may be a view of a much larger packet. If the publication has to wait, a copy lets that packet
+    // be freed.
     const payload = this.#passing === undefined ? frame : compactBytes(frame);
     const reader = new ByteReader(payload, "a publication");
     const form = reader.byte();
@@ -290,9 +294,9 @@ export class Publisher implements LinkService {
   // --- To this node's own connections ---
 
   /**
-   * Queues a message in the audience's outboxes and returns how many accepted it. Returns a promise if the
-   * message has to wait for memory, or for an earlier message that is still waiting. Drops the message if the
-   * backlog is too large.
+   * Queues a message for its recipients on this node, and returns how many of their outboxes accepted it.
+   * Returns a promise if the message has to wait for memory or behind an earlier message. Drops the message
+   * if too many bytes are already waiting.
    */
   #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
     const bytes = copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
@@ -309,10 +313,11 @@ export class Publisher implements LinkService {
   }
 
   /**
-   * Queues a message in the outboxes. If client memory is full, waits for room until `deadline`.
+   * Queues a message in the recipients' outboxes. If the memory budget for clients is used up, waits for free
+   * memory until `deadline`.
    *
-   * This memory may be full even if every client reads fast. Sockets send most messages at the end of the turn
-   * of the event loop, so the copies for all connections are in memory until then.
+   * The budget can run out even if every client reads fast. Sockets send most messages only when the current
+   * turn of the event loop ends, and until then every recipient's copy takes memory.
    */
   #pass(copies: Copies, deadline: number): Published | Promise<Published> {
     const { clock, memory, recipients, heard } = this.#context;
@@ -330,8 +335,8 @@ export class Publisher implements LinkService {
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
           tally.accepted++;
           const copy = copies.for(outbox.sink);
-          // No deadline: the result counts this connection as a recipient, so the message must not expire in
-          // the outbox.
+          // Sends without a deadline. The publisher is told that this connection has accepted the message, so
+          // the message must not expire in the outbox.
           outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
         } else (waiting ??= []).push(connection);
       }
@@ -349,15 +354,17 @@ function refusal(code: "not-running" | "aborted" | "too-large", why: string): Fl
 }
 
 /**
- * Counts the outcomes of one message. A slow client's outbox holds on to `done`. If `done` were a closure in
- * `#pass`, it would keep the message's whole packet in memory.
+ * Counts the outcomes of one message. A slow client's outbox may keep the callback `done` for a long time.
+ * The callback is defined in this class because a closure in `#pass` would keep the message's whole packet in
+ * memory during that time.
  */
 class Tally {
   accepted = 0;
   unknown = 0;
   readonly done = (outcome: SendOutcome): void => {
     if (outcome !== "delivered") this.accepted--;
-    // With `backpressure`, the client misses the message but stays connected, so the result must report it.
+    // After `backpressure`, the client has missed the message although it is still connected. Report this
+    // loss by counting the node as `unknown`.
     if (outcome === "backpressure") this.unknown = 1;
   };
 }
@@ -371,7 +378,7 @@ class Copies {
   readonly #frame: () => Bytes;
   #framed: Bytes | undefined;
 
-  /** `frame` returns the frame for SDK clients. */
+  /** `frame` returns the message as encoded for SDK clients. It is called at most once. */
   constructor(data: string | Bytes, bytes: number, frame: () => Bytes, to: ResolvedAddress) {
     this.data = data;
     this.bytes = bytes;

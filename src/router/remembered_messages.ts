@@ -3,7 +3,7 @@ import { arrived, type Outcome } from "../lib/outcome.ts";
 import type { RouterOptions } from "./contract.ts";
 import type { Answer } from "./delivery.ts";
 
-/** The maximum number of retries per message that can wait for the result of the first attempt. */
+/** Retries of a message wait for the result of the first attempt. At most this many may wait per message. */
 const RETRIES_MAX = 64;
 
 /** One attempt to send a message that has a `messageId`: the first attempt or a retry. */
@@ -11,8 +11,8 @@ export interface Attempt {
   /** Reports the message's outcome to its sender. */
   readonly done: (answer: Answer) => void;
   /**
-   * Called instead of `done` if this attempt was waiting for an earlier one that has timed out. This attempt
-   * must then try to send the message itself.
+   * Tells a retry to send the message itself, because the earlier attempt that it was waiting for has timed
+   * out. Called instead of `done`.
    */
   readonly sendAgain: () => void;
 }
@@ -23,7 +23,7 @@ export interface Attempt {
  * again, since the former socket may have lost it.
  */
 export class RememberedMessages {
-  /** For each message that is being sent, the retries that wait for the result. */
+  /** Maps each message in flight to the duplicates that are waiting for its outcome. */
   readonly #sending = new Map<string, Attempt[]>();
   /** The messages that have arrived, oldest first. */
   readonly #arrived = new Map<string, { readonly outcome: Outcome; readonly at: number }>();
@@ -41,9 +41,13 @@ export class RememberedMessages {
   }
 
   /**
-   * Must be called before a message is sent. If this method returns a function, the caller must send the
-   * message and pass the answer to that function. If it returns undefined, the message is a duplicate of one
-   * that has arrived or is being sent. The caller must then send nothing, and `attempt` gets the answer.
+   * Checks whether a message is a duplicate. Must be called before the message is sent.
+   *
+   * For a new message, returns a function. The caller must send the message and pass the outcome to that
+   * function.
+   *
+   * For a duplicate of a message that has arrived or is in flight, returns undefined. The caller must send
+   * nothing. This class then calls `attempt.done` or `attempt.sendAgain`.
    */
   begin(handle: number, messageId: string, attempt: Attempt): ((answer: Answer) => void) | undefined {
     const key = `${handle} ${messageId}`;

@@ -39,8 +39,8 @@ const NO_REPLY: Readonly<Record<Exclude<Outcome, "delivered" | "acknowledged">, 
 export interface RouterContext {
   readonly links: Pick<Links, "nodeId" | "register">;
   /**
-   * The directory must be registered with the links before the router, so that the links inform the directory
-   * first when a session ends.
+   * Finds the node that has a connection. Register the directory with `links` before the router is
+   * registered, so that the directory is notified first when a session ends.
    */
   readonly directory: Directory;
   readonly clock: Clock;
@@ -48,8 +48,9 @@ export interface RouterContext {
 }
 
 /**
- * Delivers messages to connections on any node. `delivered` means that the owner has passed the whole message
- * to its kernel. `node-lost` and `timeout` mean that the message may have arrived.
+ * Delivers messages to connections on any node. The outcome `delivered` means that the client's node has
+ * written the whole message to the kernel's socket buffer. `node-lost` and `timeout` mean that the message
+ * may have arrived.
  *
  * Messages from this node to one connection arrive in the order of the calls. Do not change the bytes of a
  * message before the promise of the call has resolved.
@@ -208,8 +209,8 @@ export class ClusterRouter implements LinkService {
     let denied: number | undefined;
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
-      // `denied` marks a stale route: its node has just answered that the connection is gone. Retrying that
-      // route could loop forever.
+      // `denied` is the stamp of the last route tried, whose node answered that the connection is gone.
+      // Retrying that stale route could loop forever.
       if (route === undefined || route.stamp === denied) return false;
       const { nodeId, handle } = route;
       if (route.local) return this.#local.close(handle, code, reason);
@@ -285,7 +286,7 @@ export class ClusterRouter implements LinkService {
     if (lane !== CONTROL) {
       throw new FlotillaError(
         "malformed",
-        `cannot read a frame of the router: lane ${lane} does not carry such frames`,
+        `cannot read a router frame: it arrived on lane ${lane}, which the router does not use`,
       );
     }
     const control = decodeControl(payload);
@@ -327,7 +328,7 @@ export class ClusterRouter implements LinkService {
     return deliveryOf(data, options, this.#clock, this.#options, wants);
   }
 
-  /** Sends a delivery. Calls `finished` when all its calls have an outcome. */
+  /** Sends a message to its recipients. Calls `finished` when there is an outcome for every recipient. */
   #send(delivery: Delivery, signal: AbortSignal | undefined, finished: () => void): void {
     if (delivery.open === 0) return finished();
     delivery.finished = finished;

@@ -26,15 +26,16 @@ export interface OwnPages {
   /** Whether pages served from loopback hosts such as `localhost` may connect. */
   readonly loopbackAllowed: boolean;
   /**
-   * Whether the `Host` header may have any name. If false, only loopback names count, because attackers can
-   * make their own domain resolve to 127.0.0.1 (DNS rebinding).
+   * Whether a page on any host may connect if its origin matches the `Host` header. If false, the host must
+   * also be a loopback name, because attackers can make their own domain resolve to 127.0.0.1 (DNS
+   * rebinding).
    */
   readonly anyHostAllowed: boolean;
 }
 
 /**
- * Whether the page that the `Origin` header names may open a connection. Only browsers send the header, so
- * this check only protects their users from hostile pages. Requests without the header may always connect.
+ * Whether a request's `Origin` header allows it to connect. Requests without the header always pass. Only
+ * browsers send the header, so this check does no more than protect browser users from hostile pages.
  */
 export function originAllowed(headers: Headers, origins: "*" | readonly string[], own: OwnPages): boolean {
   const origin = headers.get("origin");
@@ -124,8 +125,8 @@ const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt
  */
 export function admissionOf(identity: Identity | null, wished: string | null, serving: Serving): Admission {
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
-  // In JavaScript, an application may return a boolean instead of an identity. `false` probably means that it
-  // refuses the client.
+  // Without type checks, `authenticate` may return a boolean instead of an identity. A result of `false` must
+  // not admit the client.
   if (typeof identity !== "object") {
     serving.logger.error("refused a client: its identity is not an object", {
       identity: shown(identity),

@@ -163,9 +163,9 @@ interface Interceptor {
 const interceptors = new WeakMap<HttpServer, Interceptor[]>();
 
 /**
- * Passes the server's events to `interceptor` before the application's listeners see them. An ordinary
- * listener would not be enough: other WebSocket libraries on the same server refuse every upgrade whose path
- * they do not know.
+ * Passes the server's events to `interceptor` before the application's listeners see them. With an ordinary
+ * listener, other WebSocket libraries on the same server would also see Flotilla's upgrade requests, and
+ * would refuse them because of the unknown path.
  */
 function intercept(server: HttpServer, interceptor: Interceptor): void {
   const known = interceptors.get(server);
@@ -184,18 +184,19 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   // Without a listener, the server would not emit upgrades.
   server.on("upgrade", answerWithoutUpgrade);
   if (shouldUpgradeCallback === undefined) return;
-  // Requests for other upgrades, such as h2c, are handled as ordinary requests, unless the application has a
-  // listener for upgrades.
+  // An upgrade request that is not for the cluster (h2c, for example) is handled as an ordinary request,
+  // unless the application has its own `upgrade` listener.
   server.shouldUpgradeCallback = (incoming) =>
     all.some((each) => each.wants(incoming.url)) ||
     (server.listeners("upgrade").length > 1 && Reflect.apply(shouldUpgradeCallback, server, [incoming]));
 }
 
 /**
- * A server without an `upgrade` listener treats upgrade requests as ordinary requests. `attach()` has to add
- * a listener, so this function restores that behaviour unless the application has a listener of its own. It
- * feeds the request back to the server without the `Upgrade` header. Only needed where the server has no
- * `shouldUpgradeCallback`.
+ * Feeds an upgrade request back to the server as an ordinary request, without the `Upgrade` header. Does
+ * nothing if the application has its own `upgrade` listener.
+ *
+ * A server treats upgrade requests as ordinary requests only while it has no `upgrade` listener, and
+ * `attach()` has to add one. Servers that support `shouldUpgradeCallback` do not need this workaround.
  */
 function answerWithoutUpgrade(this: HttpServer, ...args: unknown[]): void {
   const [{ method, url, httpVersion, rawHeaders }, stream, head] = args as [

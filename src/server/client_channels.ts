@@ -42,7 +42,9 @@ export class ClientChannels {
    * Per channel, a promise that resolves when the next member-list request may start. Created on first use.
    */
   #listings: Map<string, Promise<void>> | undefined;
-  /** Undefined until the client leaves a channel, to save memory. */
+  /**
+   * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
+   */
   #leaves: RecentLeaves | undefined;
   #hasEnded = false;
   /**
@@ -99,8 +101,9 @@ export class ClientChannels {
   }
 
   /**
-   * Lists the members of a channel at most once in each turn of the event loop. A request has a few bytes, but its
-   * reply may have megabytes. Answering a burst of requests at once would block the node and fill its memory.
+   * Answers this client's request for a channel's member list. Requests for the same channel are answered one
+   * per turn of the event loop. A reply may have megabytes, so answering a burst of requests at once would
+   * block the node and fill its memory.
    */
   #membersInTurn(channel: string): Promise<string> {
     const listings = this.#listings ??= new Map<string, Promise<void>>();
@@ -128,8 +131,9 @@ export class ClientChannels {
   }
 
   /**
-   * Subscribes the client if it is authorized. A failure also ends an existing subscription to the channel,
-   * unless a newer call for that channel has started.
+   * Subscribes the client to `channel` if the client is authorized. If this call fails, the client loses any
+   * subscription that it already had to the channel, unless `subscribe()` has since been called again for the
+   * same channel.
    */
   async subscribe(channel: string, presence = false): Promise<void> {
     // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
@@ -182,9 +186,11 @@ export class ClientChannels {
 
   /**
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
-   * identity adds, and ends subscriptions that are no longer allowed. If `authorize` throws or times out,
-   * closes the connection, so that the SDK reconnects and subscribes again. The SDK would not retry if the
-   * client were only removed from the channel.
+   * identity adds, and ends subscriptions that are no longer allowed.
+   *
+   * If `authorize` throws or times out, closes the connection, so that the SDK reconnects and subscribes
+   * again. Ending just that subscription would be permanent, because the SDK does not resubscribe after a
+   * removal.
    */
   async renewed(identity: Identity): Promise<void> {
     const earlier = [...this.#subscribed];
@@ -201,8 +207,8 @@ export class ClientChannels {
     try {
       await this.#enter(channel, wish);
     } catch (thrown) {
-      // If the subscription ended during the check, ignores the error. Revoking now could end a newer
-      // subscription, such as one made with `add()`.
+      // Ignores the error if the subscription ended while `#enter()` was pending. Calling `revoke()` now
+      // could end a newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
       if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
       const isInfoInvalid = hasCode(thrown, "too-large") || hasCode(thrown, "invalid-option");
@@ -213,8 +219,8 @@ export class ClientChannels {
   }
 
   /**
-   * Checks the right to publish. Publications in one channel wait for the same pending check, so they stay in
-   * order even if `authorize` has to be asked again.
+   * Checks the client's right to publish. Concurrent publications to one channel share one check. With a
+   * check each, `authorize` could answer out of order and so reorder the publications.
    */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();

@@ -50,7 +50,10 @@ export class ClientRights {
     }
   }
 
-  /** Revokes the rights of the old identity. Returns the channels that the new identity adds. */
+  /**
+   * Replaces the client's identity and clears the cached rights. Returns the channels that the new identity
+   * lists and the old one did not.
+   */
   renew(identity: Identity): string[] {
     const earlier = givenBy(this.#identity);
     this.#identity = identity;
@@ -84,9 +87,9 @@ export class ClientRights {
         if (this.#revocations === revocations) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
-        // If `authorize` refused credentials that have since been renewed, the loop asks again. If
-        // `authorize` threw or timed out, the loop ends. Retrying then would let a client stay subscribed
-        // while `authorize` hangs, just by renewing its credentials repeatedly.
+        // Retries only if `authorize` refused and the client has renewed its credentials in the meantime. An
+        // exception or a timeout of `authorize` is never retried. Otherwise, while `authorize` hangs, a
+        // client could stay subscribed by renewing its credentials repeatedly.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
@@ -158,11 +161,14 @@ export const VERBS = {
   presence: "see the members of channel",
 };
 
-/** Returns a copy of `identity` with a connectionId. The copy inherits the getters and methods of its class. */
+/**
+ * Returns a copy of `identity` with `connectionId` set. If `identity` is a class instance, its getters and
+ * methods also work on the copy.
+ */
 function withConnectionId(identity: Identity, connectionId: string): ChannelAccess["identity"] {
   const copy = { ...identity, connectionId };
   if (isPlainObject(identity)) return copy;
-  // Getters and methods must run on the original, because the copy has no private fields.
+  // Getters and methods must run with `identity` as `this`. They may use private fields, which `copy` lacks.
   const get = (original: Identity, key: PropertyKey): unknown => {
     const value: unknown = Reflect.get(original, key);
     const isMethod = typeof value === "function" && key !== "constructor" && !Object.hasOwn(original, key);

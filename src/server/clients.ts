@@ -44,11 +44,16 @@ const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
 const HEARTBEAT = encodePong();
 
 /**
- * Serves the path at which clients connect. A client that may not connect is upgraded first and then closed,
- * because browsers do not reveal why an upgrade was refused. The close code is 4001 for an unauthorized
- * client or a wrong `?id=`, 1001 if this node is leaving, and 1011 if `authenticate` failed. Web pages of
- * other origins are not upgraded and get the status 403. Clients above the limits of the server get the
- * status 429 or 503 instead, which costs less than an upgrade.
+ * Returns the handler of the WebSocket endpoint for clients.
+ *
+ * Browsers do not reveal why an upgrade was refused. So to refuse a client, the handler completes the upgrade
+ * and then closes the socket. The close code is 4001 for an unauthorized client or a wrong `?id=`, 1001 if
+ * this node is leaving, and 1011 if `authenticate` failed.
+ *
+ * Two kinds of clients are refused without an upgrade:
+ * - Web pages whose origin is not allowed get the status 403.
+ * - Clients that exceed the server's limits get the status 429 or 503, because an HTTP error is cheaper than
+ *   an upgrade.
  */
 export function clientRoute(
   cluster: ServedCluster,
@@ -110,7 +115,8 @@ export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "con
 
 /**
  * Returns the function that admits a client when its socket has opened. `identifyAgain` authenticates an SDK
- * client's renewed credentials. Without it, the client has to reconnect when its credentials expire.
+ * client's renewed credentials. If `identifyAgain` is omitted, the client has to reconnect when its
+ * credentials expire.
  */
 export function opener(
   cluster: ServedCluster,
@@ -143,8 +149,8 @@ function outOfMemory(): Response {
 }
 
 /**
- * Returns the origins of the pages that the nodes serve. Every node must accept all of them: when a node shuts
- * down, the pages that it has served connect to other nodes.
+ * Returns the HTTP origins of all nodes. Every node must accept clients from all these origins, because a web
+ * page that was loaded from one node may later be redirected to another node's WebSocket.
  */
 function pagesOfNodes(cluster: ServedCluster): string[] {
   return cluster.view().nodes.flatMap(({ publicUrl }) =>
@@ -206,7 +212,7 @@ function admit(
     ownId,
     tags,
   }, client);
-  // SDK clients send a request for each channel. Other clients name their channels in the URL.
+  // SDK clients subscribe to channels by sending requests. Other clients list their channels in the URL.
   const names = isSdk ? [] : new URL(url).searchParams.getAll("channel");
   if (names.length > 0 || identity.channels !== undefined) void client.enter(names);
   return new ClientEvents(client);
@@ -255,7 +261,7 @@ class Client implements ConnectionSink {
   /** The queue of the client's messages. Undefined until the client sends a message, to save memory. */
   #turns: Turns | undefined;
   #identity: Identity;
-  /** Undefined until the client uses a channel, to save memory. */
+  /** Handles the client's channel operations. Created on first use, to save memory. */
   #ownChannels: ClientChannels | undefined;
 
   constructor(
@@ -360,8 +366,9 @@ class Client implements ConnectionSink {
   }
 
   /**
-   * Counts a message from an SDK client. If the message is too long, closes the socket and returns false. The
-   * socket's own limit is higher, to allow for framing overhead.
+   * Counts a message from an SDK client and checks its length. If the message is too long, closes the socket
+   * and returns false. The socket cannot do this check, because its limit includes room for the SDK's
+   * framing.
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
@@ -466,8 +473,8 @@ function asError(thrown: unknown): FlotillaError {
 }
 
 /**
- * Returns `url` if its query has parameters that a redirect must keep, and undefined otherwise. Ignores the
- * parameter `id`, which redirects contain anyway.
+ * Returns `url` if it has a query parameter other than `id`, and undefined otherwise. Redirects must repeat
+ * these parameters, so the caller has to keep the URL.
  */
 function urlToRepeat(url: string): string | undefined {
   return [...new URL(url).searchParams.keys()].some((name) => name !== "id") ? url : undefined;

@@ -6,7 +6,8 @@
  * which has the routes of clients (`clients.ts`), of other nodes (`nodes.ts`) and of the HTTP API (`api/`).
  *
  * The flow of a socket: a route answers with `upgrade()` → the adapter opens the socket → `OpenSockets` pings
- * it and closes it with the listener → `ServerSocket` passes its events to the route's `SocketEvents`.
+ * the socket, and closes it when the server stops → `ServerSocket` passes the socket's events to the route's
+ * `SocketEvents`.
  *
  * There are three more entry points, for servers that the application has started: `attach()` for
  * `node:http`, `hosting()` for `Deno.serve` and `Bun.serve`, and `acceptor()` for sockets that are open
@@ -40,8 +41,8 @@ export interface UpgradeOptions {
   /** The subprotocol to answer with. It must be one that the client offers. */
   readonly protocol?: string | undefined;
   /**
-   * A message that shows an SDK client that the server is alive. It is sent while the client is throttled,
-   * since the server then does not read the client's pings.
+   * A message that tells an SDK client that the server is alive. The server sends it to throttled clients,
+   * because it does not read their pings and so cannot answer them.
    */
   readonly heartbeat?: Bytes | undefined;
   /** Whether the remote end is a cluster node. Nodes are exempt from `ListenOptions.limits`. */
@@ -64,8 +65,8 @@ export interface RequestContext {
    */
   refusal(): Response | undefined;
   /**
-   * Asks for an upgrade to WebSocket. The request handler must answer with the response that this returns, or
-   * with a copy of it; otherwise there is no upgrade. Headers that middleware adds are not sent.
+   * Returns a response that upgrades the connection to a WebSocket. The upgrade happens only if the request
+   * handler returns that response or a copy of it. Headers that middleware adds are not sent.
    */
   upgrade(open: OpenSocket, options: UpgradeOptions): Response;
 }
@@ -99,7 +100,7 @@ export interface ListenOptions {
   readonly refuse?: ((path: string, subprotocols: string | undefined) => string | undefined) | undefined;
   /** The clock and the timers that the server uses, for tests. Default: the runtime's clock. */
   readonly clock?: Clock | undefined;
-  /** Gets the log messages of the server. Default: warnings and errors go to the console. */
+  /** The logger to which the server writes. Default: warnings and errors go to the console. */
   readonly logger?: Logger | undefined;
   /** The limits for clients: how many may connect, and how much they may send. */
   readonly limits?: ServerLimits | undefined;

@@ -10,9 +10,9 @@ import { type HttpContext, requestContext } from "./upgrade.ts";
 const PROXY_HEADER = /^(forwarded|via|x-real-ip|x-forwarded-.+)$/;
 
 /**
- * Middleware for nodes with the option `dev`. If the listener is not bound to a loopback address, refuses all
- * requests. Otherwise, refuses requests with a header that proxies add. A proxy that adds no such header
- * cannot be recognized.
+ * Middleware for nodes with the option `dev`. Refuses all requests if the server does not listen on a
+ * loopback address. Also refuses any request with a proxy header, such as `X-Forwarded-For`. Cannot detect a
+ * proxy that adds no such header.
  */
 export function refuseOtherMachines(
   serving: Pick<Serving, "countRejection">,

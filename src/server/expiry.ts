@@ -13,14 +13,15 @@ import type { Identity, Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The minimum interval between two requests for new credentials, in ms. If the credentials expire too soon to
- * allow this interval, the client is not asked again.
+ * The minimum interval between two requests for new credentials, in ms. If the next request would be due
+ * sooner, the server stops asking.
  */
 const RENEW_MS_MIN = 20;
 /**
- * The maximum number of outstanding renewal requests that a client may still answer. The server sends about
- * 12 requests in the last minute before the credentials expire. Each answer restarts the `authorize` checks,
- * so without a limit a client could save up answers and use them to postpone a refusal.
+ * The maximum number of unanswered renewal requests that the server remembers. A client may send new
+ * credentials once per remembered request. Each renewal restarts the `authorize` checks. Without this limit,
+ * a client could let requests pile up, and then renew again and again to delay a check that would refuse it.
+ * The server normally sends about 12 requests in the last minute before the credentials expire.
  */
 const UNANSWERED_MAX = 16;
 
@@ -41,9 +42,10 @@ export interface Authorization {
 /**
  * Closes a client with 4001 when its authorization expires, and forwards all socket events to `events`.
  *
- * Before the expiry, SDK clients are asked for new credentials and send the parameters that their option
- * `query` returns. `authenticate` then gets the request of the handshake again, with these parameters in its
- * URL. If it accepts them, the connection stays open.
+ * Before an SDK client's authorization expires, the node asks the client for new credentials. The client
+ * calls its `query` function and sends the resulting parameters. The node puts these parameters into the URL
+ * of the original handshake request and calls `authenticate` again. If `authenticate` accepts the request,
+ * the connection stays open.
  */
 export class Expiry implements SocketEvents {
   readonly #events: SocketEvents;
@@ -114,7 +116,10 @@ export class Expiry implements SocketEvents {
     });
   }
 
-  /** Ignores rejected credentials: the client may send valid ones in response to the next renewal request. */
+  /**
+   * Authenticates the client's new credentials and updates the expiry time. If the credentials are rejected,
+   * nothing changes, and the client may try again at the next renewal request.
+   */
   async #renew(query: Readonly<Record<string, string>>): Promise<void> {
     const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
@@ -122,8 +127,8 @@ export class Expiry implements SocketEvents {
     const number = ++this.#lastReceived;
     const admission = await identify?.(new Request(renewed.href, { headers }));
     if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;
-    // The new credentials must have the same connectionId and userId. Otherwise, a signed-in client could
-    // keep its connection open by renewing with anonymous credentials.
+    // The new credentials must have the same connectionId and userId as the old ones. Otherwise, a signed-in
+    // client could keep its connection open by renewing with anonymous credentials.
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
     this.#lastAccepted = number;

@@ -33,7 +33,7 @@ interface BunServer extends BunUpgrader {
   readonly port: number;
 }
 
-/** The server that has passed a request to the app. */
+/** A runtime-independent view of the application's HTTP server, for one request. */
 interface Host {
   readonly from: TcpEnd | null;
   /** The port of the server. 0 if it is unknown. */
@@ -52,9 +52,9 @@ export function countAttachment(cluster: ServedCluster, change: 1 | -1): void {
 }
 
 /**
- * Middleware that gives requests the same `RequestContext` as `listen()`, with the same limits. Works for
- * apps that `Deno.serve` or `Bun.serve` serves. Does nothing in other servers, and for requests that already
- * have a `RequestContext`.
+ * Middleware for apps that run on `Deno.serve` or `Bun.serve`. It gives each request a `RequestContext` and
+ * applies the limits, as `listen()` does. It skips requests on other servers, and requests that already have
+ * a `RequestContext`.
  */
 export function hosting(
   cluster: ServedCluster,
@@ -139,8 +139,8 @@ function hostOf(c: HttpContext): Host | undefined {
   return {
     from: { address: hostname, port },
     port: 0,
-    // Deno does not report the address on which the server listens. If the client's address is a loopback
-    // address, this code assumes that the server listens only on loopback.
+    // Deno does not report the address on which the server listens, so this value is a guess: the server
+    // counts as loopback-only if this client has connected from a loopback address.
     loopbackOnly: isLoopback(hostname ?? ""),
     upgrade: (wanted, sockets, settings) => upgradeOnDeno(request, wanted, sockets, settings),
   };

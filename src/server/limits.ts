@@ -12,13 +12,13 @@ import { checkOptions, type OptionRules, whole } from "../lib/option_rules.ts";
 export interface ServerLimits {
   /**
    * The maximum number of connected clients. Further clients get status 503. The default is about 70% of the
-   * file descriptors that are free when the server starts. This is also the upper bound for a configured
-   * value. Where the server cannot count the free descriptors, there is no limit by default: on systems other
-   * than Linux, and on Deno without `--allow-all`.
+   * file descriptors that are free when the server starts, and a configured value cannot exceed that 70%. On
+   * systems other than Linux, and on Deno without `--allow-all`, the server cannot count descriptors, so
+   * there is no limit by default.
    *
-   * On Bun, `unfinishedBytes` has no effect, so the default may be lower: one message of the maximum size
-   * from every client must fit into half of the memory. The default is not lowered if the application calls
-   * `Bun.serve` itself, because its own `maxPayloadLength` then determines that size.
+   * On Bun, `unfinishedBytes` cannot limit the memory for partly received messages. So the default is also
+   * capped: one message of the maximum size from every client must fit into half of the memory. This cap does
+   * not apply if you call `Bun.serve` yourself, because your `maxPayloadLength` then sets the maximum size.
    */
   readonly connections?: number | false | undefined;
   /** The maximum number of connected clients per address. Further clients get status 429. Default 1,000. */
@@ -94,8 +94,8 @@ const RULES: OptionRules<ServerLimits> = {
 };
 
 /**
- * Checks the limits and applies the defaults. Throws `invalid-option`, which names the limit, its value and
- * the valid values.
+ * Checks the limits and applies the defaults. Throws `invalid-option` if a limit is invalid. The error
+ * message includes the limit's name, the given value and the valid values.
  */
 export function resolveLimits(limits: ServerLimits = {}): ResolvedLimits {
   checkOptions<ServerLimits>(limits, RULES);

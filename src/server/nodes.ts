@@ -17,8 +17,9 @@ import {
 
 /**
  * The rate limit for logging refusals and explaining them to the refused node: a small burst, then one per
- * minute. Most runtimes do not reveal why an upgrade was refused, so the server accepts the socket and closes
- * it with the explanation as the reason. Above the limit, it answers with the status 403, which costs less.
+ * minute. Most runtimes do not tell the dialling node why its upgrade failed. So the server accepts the
+ * socket, and sends the explanation as the close reason. Above the limit, the server only answers with the
+ * status 403, which is cheaper.
  */
 const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
 /**
@@ -28,8 +29,8 @@ const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
  */
 const ROUTED_STRANGERS = { burst: EXPLANATIONS.burst, perSecond: 1 };
 /**
- * The maximum size of a message from a refused node, in bytes. The node may keep sending until it notices
- * that its socket is closing.
+ * The message size limit on the socket of a refused peer, in bytes. The peer may keep sending messages until
+ * it receives the close frame.
  */
 const UNREAD_BYTES_MAX = 65_536;
 
@@ -56,12 +57,12 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
       const end = {
         address,
         private: remote.loopback || context?.usesTls === true,
-        // Does not use `remote.loopback`: if `trustProxy` contains the address of a node on this machine,
-        // `remote.loopback` is false for that node.
+        // Checks the address itself. `remote.loopback` is false for every address in `trustProxy`, even a
+        // loopback address, so it could miss a node on this machine.
         sameHost: isLoopback(remote.address),
       };
-      // A node's first message (`hello`) may be longer than the transport's packet limit, so the socket
-      // accepts at least `PACKET_BYTES_MAX`.
+      // The transport's packet limit may be too low for a node's first message (`hello`). So the socket's
+      // limit is never below `PACKET_BYTES_MAX`.
       const messageBytesMax = Math.max(acceptor.packetBytesMax, PACKET_BYTES_MAX);
       return upgrade(c, (socket) => acceptor.accept(socket, end), {
         messageBytesMax,
@@ -81,7 +82,10 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
   };
 }
 
-/** Returns a `ListenOptions.refuse` callback that enforces `ROUTED_STRANGERS`. */
+/**
+ * Returns a `ListenOptions.refuse` callback that rate-limits handshakes from callers without the cluster's
+ * secret. See `ROUTED_STRANGERS`.
+ */
 export function refuseStrangers(cluster: ServedCluster): ListenOptions["refuse"] {
   const { acceptor, clock } = cluster.serving;
   if (acceptor === null) return undefined;

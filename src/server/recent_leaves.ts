@@ -1,6 +1,6 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 
-/** How often a client may leave a channel within `PERIOD_MS` before its next subscription is delayed. */
+/** How many times a client may leave a channel within `PERIOD_MS` before its next subscription is delayed. */
 const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
 
@@ -11,7 +11,7 @@ const PERIOD_MS = 1_000;
  */
 export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
-  /** How often the client has left each channel in this period. */
+  /** How many times the client has left each channel in the current period, which lasts `PERIOD_MS`. */
   readonly #counts = new Map<string, number>();
   /** Fires at the end of the current period. */
   #timer: Timer | undefined;

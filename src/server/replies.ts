@@ -31,7 +31,10 @@ interface Remembered {
 export class Replies {
   readonly #clock: Pick<Clock, "now">;
   readonly #replies = new Map<string, Remembered>();
-  /** The same replies, oldest first. Finding the first entry of a Map is slow after many deletions. */
+  /**
+   * The values of `#replies`, oldest first. The Map has the same order, but finding its first entry is slow
+   * after many deletions.
+   */
   readonly #byAge = new Deque<Remembered>();
   #bytes = 0;
   /** If a request arrived after this time, its reply is still in `#replies`. */
@@ -43,9 +46,9 @@ export class Replies {
   }
 
   /**
-   * Returns the reply frame for a request. Calls `answer` for a new request, and uses the remembered reply
-   * for a repeated one. If this node may have handled the request and forgotten the reply, it replies with
-   * the error `node-lost`.
+   * Returns the reply frame for a request. Calls `answer` for a new request, and uses the cached reply for a
+   * retry. If a retry is too old for the cache, this node cannot tell whether it has already handled the
+   * request, so it replies with the error `node-lost`.
    */
   to(
     { sender, number, ageMs }: RequestFrame,
@@ -71,8 +74,8 @@ export class Replies {
       if (this.#replies.get(id) !== remembered) return;
       remembered.bytes += byteLength;
       this.#bytes += byteLength;
-      // Enforces the cache's size limit now. By the time the next request arrives, a burst of earlier
-      // requests could have added gigabytes of replies.
+      // Evicts old replies as soon as this reply's size is known. If eviction waited for the next request,
+      // the replies to a burst of requests could fill gigabytes.
       this.#forgetOld();
     });
     return frame;

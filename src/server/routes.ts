@@ -29,8 +29,8 @@ export const CLIENT_PATH = "/ws";
 const HTTP_PATHS = ["/healthz", "/readyz", "/api/*"] as const;
 
 /**
- * The options of `flotillaRoutes()` and `attach()`. If `listen()` serves the app, pass the options of
- * `ClientOptions` to `listen()` instead: they have no effect here.
+ * The options of `flotillaRoutes()` and `attach()`. If `listen()` serves the app, the options inherited from
+ * `ClientOptions` have no effect here. Pass those to `listen()`.
  */
 export interface HostedOptions extends RouteOptions, ClientOptions {}
 
@@ -64,9 +64,9 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
 export const HOSTED_RULES: OptionRules<HostedOptions> = { ...ROUTE_RULES, ...CLIENT_RULES };
 
 /**
- * Returns a Hono app with all routes of a node, to mount in an app that `listen()`, `Deno.serve` or `Bun.serve`
- * serves. For `Bun.serve`, also set `websocket: bunSockets()`. For a server of `node:http`, also call `attach()`.
- * Middleware in front of the routes may refuse any request, including upgrades.
+ * Returns a Hono app with all routes of a node. Mount it in your own app, and serve that app with `listen()`,
+ * `Deno.serve` or `Bun.serve`. For `Bun.serve`, also set `websocket: bunSockets()`. For a `node:http` server,
+ * also call `attach()`. Middleware in front of the routes may refuse any request, including upgrades.
  *
  * - `GET /ws`: clients
  * - `GET <channelName>`: other nodes, unless they communicate through a broker
@@ -112,8 +112,8 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
   const { path = CLIENT_PATH } = options;
   const app = new Hono<ServerBindings>();
   app.onError((thrown) => thrownResponse(thrown, logger));
-  // This handler only runs if the routes are not mounted in another app. Otherwise that app answers unknown
-  // paths.
+  // If these routes are mounted in a parent app, the parent answers unknown paths and this handler never
+  // runs.
   app.notFound((c) => errorResponse(404, "not-found", `there is no ${c.req.method} ${c.req.path}`));
   const host = hosting(cluster, options);
   for (const each of new Set([path, acceptor?.channelName ?? path, ...HTTP_PATHS])) app.use(each, host);
@@ -126,7 +126,8 @@ export function httpRoutes(cluster: ServedCluster, options: HostedOptions): Hono
 }
 
 /**
- * Returns only the route for other nodes, or none if the nodes communicate through a broker.
+ * Returns an app with only the route that other nodes connect to. The app has no routes if the nodes
+ * communicate through a broker.
  *
  * @throws FlotillaError `invalid-option` if `channelName` is the path of another route.
  */
@@ -161,9 +162,9 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
 }
 
 /**
- * Returns warnings about problems that do not stop the node from serving clients. The status stays 200
- * despite these problems, because a restart or another node would not help. Anybody can read the warnings
- * without a token, so the details are only in `/api/cluster`.
+ * Returns the warnings for `/healthz` and `/readyz`: problems that do not stop the node from serving clients.
+ * The HTTP status stays 200, because restarting the node or moving its clients would not help. These routes
+ * need no token, so the warnings omit details. `/api/cluster` has the details.
  */
 function warningsOf(cluster: ServedCluster): { readonly warnings?: readonly string[] } {
   if (!cluster.running || cluster.view().raft.storageFault === null) return {};
@@ -182,8 +183,8 @@ async function lengthForHead(c: HttpContext, next: () => Promise<void>): Promise
 }
 
 /**
- * Throws if another route has the path `channelName`. That route would answer the other nodes, and they could
- * never connect.
+ * Throws if `channelName` is also the path of the client endpoint, the HTTP API or a health check. Peers
+ * could then never connect, because their requests would reach the wrong handler.
  */
 function checkChannel(channelName: string, clientPath: string): void {
   if (channelName !== clientPath && !/^\/(healthz|readyz|api(\/.*)?)$/.test(channelName)) return;

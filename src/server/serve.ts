@@ -10,9 +10,9 @@ import type { RouteOptions, ServedCluster } from "./serving.ts";
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
 export interface ServeOptions extends RouteOptions, ServerOptions {
   /**
-   * A separate port for other nodes, which can then no longer connect at `port`. A firewall can block this port
-   * for everybody except the nodes. With the option `nodeTls` of the cluster, this port uses mutual TLS. 0
-   * chooses a free port. Default: nodes and clients share `port`.
+   * The port for connections from other nodes. If you set it, nodes can no longer connect at `port`, and you
+   * can use a firewall to restrict `clusterPort` to the nodes. Uses mutual TLS if the cluster has the option
+   * `nodeTls`. Pass 0 to choose a free port. Default: nodes and clients share `port`.
    */
   readonly clusterPort?: number | undefined;
 }

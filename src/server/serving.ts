@@ -14,7 +14,10 @@ import type { RemoteAddress } from "./contract.ts";
  * The internal node interface that `serve()` and `flotillaRoutes()` use in addition to the public `Cluster`.
  */
 export interface Serving {
-  /** Whether the cluster has a secret. Without one, other nodes can connect only with `dev`. */
+  /**
+   * Whether the cluster has a secret. Without a secret, other nodes can connect only if the option `dev` is
+   * set.
+   */
   readonly secured: boolean;
   /** See `ClusterOptions.dev`. */
   readonly dev: boolean;
@@ -48,9 +51,9 @@ export interface Serving {
   /** Handles a stream frame from an SDK client. @throws FlotillaError `malformed` */
   clientFrame(connectionId: string, frame: Bytes): void;
   /**
-   * Waits for `frame`, the reply to a request, and sends it to the SDK client on `sink`. Until then, the client
-   * is not moved to another node. Resolves when the frame was sent or the client has gone. If the client's
-   * queue is full, a short reply waits for room, and a long reply is replaced by an error.
+   * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
+   * is not moved to another node. Resolves when the reply was sent or the client has disconnected. If the
+   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
    */
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
   /**
@@ -91,10 +94,12 @@ export interface Identity {
   readonly tags?: Readonly<Record<string, string>>;
   /**
    * The time at which the client's credentials expire, in milliseconds since the Unix epoch, for example
-   * `1_000 * exp` of a JSON Web Token. The connection is closed with 4001 at this time, unless an SDK client
-   * has sent new credentials before. `authenticate` checks the new credentials: it is called again with the
-   * original handshake request and the updated query. If the new identity has the same `connectionId` and
-   * `userId`, its `expiresAt` applies from then on. Default: the credentials do not expire.
+   * `1_000 * exp` of a JSON Web Token. The connection is closed with 4001 at this time. Default: the
+   * credentials do not expire.
+   *
+   * An SDK client can stay connected by sending new credentials before the old ones expire. The server then
+   * calls `authenticate` again, with the original handshake request and the updated query. If the new
+   * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on.
    */
   readonly expiresAt?: number;
 }
@@ -114,8 +119,8 @@ export interface ChannelAccess {
 }
 
 /**
- * The scope of an HTTP API token. `read`: all GET requests. `send`: only sending messages and streams. `all`:
- * every request.
+ * The scope of an HTTP API token. `read` allows all GET requests, `send` allows only sending messages and
+ * streams, and `all` allows every request.
  */
 export type ApiRight = "read" | "send" | "all";
 
@@ -159,9 +164,11 @@ export interface RouteOptions {
   readonly origins?: "*" | readonly string[];
   /**
    * Called for each message from a client, in order. `identity` is what `authenticate` has returned for the
-   * client. The next message waits until the returned promise has settled. If the backlog grows too large,
-   * the server pauses reading from the client. If this function throws or rejects, the connection closes with
-   * 1011, unless the client has sent the message with `acknowledge`. Default: messages are ignored.
+   * client. The next message waits until the returned promise has settled. If too many messages are waiting,
+   * the server pauses reading from the client. Default: messages are ignored.
+   *
+   * If this function throws or rejects, the connection closes with 1011. But if the client sent the message
+   * with `acknowledge`, the client gets an error and stays connected.
    */
   readonly onMessage?: (
     connectionId: string,

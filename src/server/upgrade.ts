@@ -22,8 +22,8 @@ export const NO_EVENTS: SocketEvents = { message() {}, drain() {}, close() {} };
  *   close() {},
  * }), { messageBytesMax: 65_536 }));
  * ```
- * @throws FlotillaError `unsupported` if the app is not served by `listen()` or `serve()`. Only the routes of
- * `flotillaRoutes()` can upgrade requests in other servers.
+ * @throws FlotillaError `unsupported` if the app is not served by `listen()` or `serve()`. If you run your own
+ * server, only the routes of `flotillaRoutes()` can upgrade requests.
  */
 export function upgrade(c: HttpContext, open: OpenSocket, options: UpgradeOptions): Response {
   if (!wantsWebSocket(c)) {
@@ -50,7 +50,10 @@ export function wantsWebSocket(c: HttpContext): boolean {
   return c.req.header("upgrade")?.toLowerCase() === "websocket";
 }
 
-/** The contexts of requests received by servers that `listen()` did not start. */
+/**
+ * The `RequestContext` of each request to the application's own server. `listen()` does not use this map: it
+ * passes the context in `c.env`.
+ */
 const contexts = new WeakMap<HttpContext, RequestContext>();
 
 export function setRequestContext(c: HttpContext, context: RequestContext): void {

@@ -35,7 +35,8 @@ export class Acknowledgements {
   async #sendAll(): Promise<void> {
     this.#isSending = true;
     while (this.#waiting.length > 0) {
-      // If this fails, the other server has gone or no longer waits.
+      // Errors are ignored: they mean that the requesting server has gone or no longer waits for
+      // acknowledgements.
       await this.#send(this.#nextBatch()).catch(() => {});
     }
     this.#isSending = false;

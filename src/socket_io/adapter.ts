@@ -10,7 +10,8 @@ import { decodeValue, encodeValue } from "./values.ts";
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
 const ANSWER_MS = 5_000;
 /**
- * Extra time for a node's answer to arrive, because that node may itself wait `ANSWER_MS` for its servers.
+ * How much longer than `ANSWER_MS` this node waits for another node. The other node may wait the full
+ * `ANSWER_MS` for its Socket.IO servers, and its answer then needs time to arrive.
  */
 const ARRIVAL_MS = 500;
 
@@ -44,8 +45,8 @@ export type Message =
   /** The receiver answers with a `ServerAnswer`. */
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
-   * The receiver answers with the number of clients that got the event. It later forwards the clients'
-   * acknowledgements in node requests, using `acks` as the request name.
+   * The receiver answers with the number of clients that got the event. Later, it sends the clients'
+   * acknowledgements back as node-to-node requests. The field `acks` holds the name for those requests.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
   /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
@@ -100,8 +101,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   /**
-   * Also registers the adapter again if the Socket.IO server was closed and then reattached. Socket.IO does
-   * not tell adapters about reattaching, so a new socket is the only sign of it.
+   * Adds a socket to `rooms`. A call on a closed adapter means that the application has reattached its
+   * Socket.IO server, so the adapter registers again. Socket.IO gives adapters no other notice of a
+   * reattached server.
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     if (this.#isClosed) this.#id = this.#servers.join(this);
@@ -141,8 +143,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       ? Promise.resolve(1)
       : this.#broadcastWithAck(packet, options, countClients, acknowledge);
     super.broadcastWithAck(packet, options, countClients, acknowledge);
-    // Socket.IO calls `serverCount()` right after this method, and waits for that many calls of
-    // `countClients`. So `serverCount()` must return the number of servers that were really asked.
+    // Socket.IO calls `serverCount()` right after this method, and then expects one call of `countClients`
+    // per server. It would wait in vain for a server that was never asked, so `serverCount()` must count only
+    // the servers that this packet was sent to.
     this.#reached = reached;
   }
 
@@ -173,7 +176,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return reached ?? this.#ask({ type: "count" }).then(serversIn);
   }
 
-  /** Resolves with the sockets of all servers, without those of servers that do not answer in time. */
+  /** Resolves with the matching sockets of all servers. Skips servers that do not answer in time. */
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     const others = options.flags?.local === true
       ? undefined
@@ -284,7 +287,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #encoded({ id, handshake, rooms, data }: RemoteSocket): Bytes[] {
     try {
-      // The session store can refer to itself, so it is left out.
+      // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
       return [
         encodeValue({ id, handshake: { ...handshake, sessionStore: undefined }, rooms: [...rooms], data }),
       ];

@@ -8,7 +8,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
-/** Socket.IO servers send all messages to each other in node requests with this name. */
+/** The name of the node-to-node requests that carry all messages between Socket.IO servers. */
 const REQUEST = "socket.io";
 /**
  * A batch is sent at once when it exceeds this many bytes. A smaller batch is usually sent in a microtask.
@@ -21,13 +21,14 @@ const BATCH_BYTES_MAX = 1_048_576;
 const BUSY_REQUESTS = 1_000;
 const BUSY_BATCH_MS = 1;
 /**
- * How long a message may wait for a node that does not answer. Usually, the cluster notices much earlier that the
- * node is lost.
+ * The timeout for a message to another node. It rarely expires, because the cluster usually detects a lost
+ * node much earlier.
  */
 const DELIVERY_MS = 60_000;
 /**
- * The maximum number of bytes in flight to other nodes. This limit matters only while a new node waits for
- * its peers. Later, the cluster's smaller per-node limit (`waitingBytesMax`) is reached first.
+ * The maximum total size of unanswered messages to other nodes, in bytes. It bounds the messages that pile up
+ * while a starting node waits for its peers. Once the peers are connected, the cluster's smaller per-node
+ * limit (`waitingBytesMax`) is reached first.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 
@@ -148,7 +149,7 @@ export class LocalServers<Message> {
 
   #logFailures(warning: string, replies: readonly Reply[]): void {
     for (const { code, message } of replies.filter(isFailure)) {
-      // The node with the failed handler has logged the reason.
+      // The node on which the handler failed has already logged the error.
       if (code === "handler-failed") continue;
       this.#cluster.serving.logger.warn(warning, { reason: message });
     }

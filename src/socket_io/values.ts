@@ -6,9 +6,10 @@ type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
 
 /**
- * One step of the depth-first walk in which `decodeValue()` puts the binary values back. Let `parent` be the
- * current object at `depth`. A step with an `index` sets `parent[key]` to the attachment with that index. A
- * step without one descends into `parent[key]`.
+ * One step of the depth-first walk in which `decodeValue()` restores binary values. A step refers to the
+ * property `key` of the object that the walk has reached at `depth`.
+ * - With an `index`, the step sets the property to the attachment with that index.
+ * - Without an `index`, the step descends into the property.
  */
 type Step = readonly [depth: number, key: Key, index?: number];
 
@@ -28,8 +29,8 @@ interface Attachments {
 export function encodeValue(value: unknown): Bytes {
   const attachments: Attachments = { indexes: new Map(), steps: [] };
   const detached = hasBytes(value) ? detach(value, 0, "value", attachments) : value;
-  // Encodes `steps` as JSON, because CBOR can alter a key. With an altered key, `decodeValue()` could write to
-  // the wrong object, such as `Object.prototype`.
+  // `steps` contains property names, which CBOR could alter, so it is encoded as JSON. An altered name could
+  // make `decodeValue()` write to the wrong object, such as `Object.prototype`.
   const json = JSON.stringify({ value: detached, steps: attachments.steps });
   return encodeCbor([json, [...attachments.indexes.keys()].map(bytesOf)]);
 }
@@ -72,7 +73,8 @@ function detach(value: unknown, depth: number, key: Key, attachments: Attachment
   const copy = Array.isArray(plain)
     ? plain.map((each, index) => detachAt(index, each))
     : Object.fromEntries(Object.entries(plain).map(([inner, each]) => [inner, detachAt(inner, each)]));
-  // The walk skips objects that contain no binary value.
+  // Removes this object's step if the object contains no binary value: `decodeValue()` need not visit the
+  // object.
   if (steps.length === stepCount) steps.pop();
   return copy;
 }

@@ -140,8 +140,8 @@ export class StreamCall implements LegHost {
   }
 
   /**
-   * Resolves when every connection has an outcome. If there is only one connection, rejects unless the
-   * stream was delivered.
+   * Ends the stream, and resolves when every connection has an outcome. For a stream to a single connection,
+   * rejects if the stream was not delivered.
    */
   async close(): Promise<void> {
     this.#idleWatch?.stop();

@@ -28,16 +28,18 @@ export type StreamDelivery =
    */
   | "chunks"
   /**
-   * The SDK exposes the stream as a `ReadableStream`. The default for SDK clients. Not available to plain
-   * clients.
+   * The SDK exposes the stream as a `ReadableStream`. This mode is the default for SDK clients. Clients
+   * without the SDK cannot use it.
    */
   | "framed";
 
 export interface StreamProgress {
   /**
-   * How many bytes the client's application has read (`delivery: "framed"`), or how many the client's node
-   * has written to the socket (`"chunks"`) or buffered (`"message"`). With several connections, `bytes` and
-   * `chunks` refer to the slowest connection.
+   * The progress in bytes. With several connections, `bytes` and `chunks` refer to the slowest one. What is
+   * counted depends on `delivery`:
+   * - `"framed"`: bytes that the client's application has read.
+   * - `"chunks"`: bytes that the client's node has written to the socket.
+   * - `"message"`: bytes that the client's node has buffered.
    */
   readonly bytes: number;
   readonly chunks: number;
@@ -52,9 +54,9 @@ export interface StreamResult {
   /** `acknowledged` means that the SDK has verified the length and the checksum of the whole stream. */
   readonly outcome: Outcome;
   /**
-   * How many bytes have arrived. If the caller has given up or the client's node was lost, this is only the
-   * last progress that the client's node has reported. With `delivery: "message"`, that progress counts the
-   * bytes buffered on the node, so the client may have received none of them.
+   * How many bytes have arrived. If the caller has given up or the client's node was lost, the exact number
+   * is unknown, and `bytes` comes from that node's last progress report. With `delivery: "message"`, a
+   * progress report counts bytes that the node has only buffered, so the client may have received nothing.
    */
   readonly bytes: number;
   readonly chunks: number;
@@ -64,7 +66,7 @@ export interface StreamResult {
   readonly reason: string | undefined;
 }
 
-/** The options of one call. */
+/** The options for sending a stream, for example with `routeStream()` or `openStream()`. */
 export interface StreamOptions {
   /** `text`: the data are UTF-8, and no chunk ends inside a character. Default: `binary`. */
   readonly messageType?: "text" | "binary" | undefined;
@@ -109,7 +111,7 @@ export interface StreamsOptions {
   readonly connectionStreamBytesMax: number;
   /** The maximum message size in bytes. Also limits the length of streams with `delivery: "message"`. */
   readonly messageBytesMax: number;
-  /** The default `chunkSize` of calls. */
+  /** The chunk size, in bytes, for streams that are sent without the option `chunkSize`. */
   readonly chunkSize: number;
   /** How long a stream may take to open, in milliseconds. */
   readonly deliveryTimeoutMs: number;
@@ -127,7 +129,7 @@ export const STREAM_DEFAULTS: Omit<StreamsOptions, "messageBytesMax" | "delivery
 
 export const IDLE_TIMEOUT_MS_DEFAULT = 60_000;
 export const STALL_TIMEOUT_MS_DEFAULT = 30_000;
-/** The default of `stallTimeoutMs` for calls with several connections. */
+/** The default of `stallTimeoutMs` for a stream with several recipients. */
 export const STALL_TIMEOUT_MS_OF_MANY_DEFAULT = 5_000;
 
 /** A stream's initial window, in bytes. The window grows when more than half of it is in use. */
@@ -146,8 +148,8 @@ export const TOTAL_BYTES_MAX: number = 2 ** 48 - 1;
 /** The maximum size of a stream's JSON-encoded metadata, in bytes. */
 export const METADATA_BYTES_MAX = 16_384;
 /**
- * The maximum number of connections per leg. A call with more connections on one node uses several legs to
- * that node.
+ * The maximum number of recipients of one node-to-node stream (a "leg"). If a node owns more recipients than
+ * this, the sender opens several legs to that node.
  */
 export const STREAM_TARGETS_MAX = 65_536;
 /** Longer reasons are truncated to this many bytes before they are sent. */

@@ -6,8 +6,9 @@ import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contra
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
 const FILL_MS = 10;
 /**
- * While the previous chunk is unread, a partial chunk is held back so that it can fill up. Each wait is twice
- * as long as the previous one. After a wait of this many milliseconds, the chunk is sent in any case.
+ * The longest single wait for a partial chunk to fill up, in milliseconds. While the previous chunk is
+ * unread, the wait is repeated and doubles each time. After the longest wait, the partial chunk is sent
+ * anyway.
  */
 const WAIT_MS_MAX = 640;
 
@@ -49,7 +50,7 @@ export function chunker(
       const { desiredSize } = controller;
       // `desiredSize` is null if the stream has failed.
       if (desiredSize === null) return;
-      // Waits longer if the previous chunk is still unread.
+      // The previous chunk is still unread, so give the partial chunk more time to fill.
       if (desiredSize <= 0 && delayMs < WAIT_MS_MAX) return flushIn(2 * delayMs, controller);
       for (const chunk of cutter.flush()) controller.enqueue(chunk);
     });
@@ -225,7 +226,10 @@ export class Cutter {
     return taken;
   }
 
-  /** Returns `end`. For text, moves it back if a cut there would split a UTF-8 character. */
+  /**
+   * Returns the offset at which to cut `bytes`, normally `end`. If `end` is inside a UTF-8 character of a
+   * text stream, returns the start of that character.
+   */
   #cutAt(bytes: Bytes, end: number): number {
     if (!this.#text || end === 0) return end;
     // UTF-8 continuation bytes have the form 10xxxxxx.

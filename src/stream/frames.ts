@@ -41,7 +41,7 @@ const DELIVERIES: readonly (StreamDelivery | undefined)[] = [undefined, "message
 const CODE_BYTES_MAX = 32;
 const HANDLE_MAX = 2 ** 47;
 
-/** The parameters that the owner needs to open a stream. */
+/** The parameters of a new stream. They are sent to the owner: the node that has the target connections. */
 export interface Opening {
   readonly text: boolean;
   /**

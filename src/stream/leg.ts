@@ -20,7 +20,7 @@ export interface OwnerNode {
   close(leg: Leg): void;
 }
 
-/** The call to which a leg belongs. */
+/** The callbacks through which a `Leg` reports to the stream that created it. */
 export interface LegHost {
   /** Called when credit arrives or the send queue has room again, so the next chunk may now fit. */
   changed(): void;
@@ -31,7 +31,7 @@ export interface LegHost {
 /** One of a leg's target connections. */
 export interface LegTarget {
   readonly connectionId: string;
-  /** The owner's numeric id for the connection. */
+  /** The connection's numeric id on the node that owns it. */
   readonly handle: number;
 }
 
@@ -42,7 +42,7 @@ export interface LegTarget {
 export class Leg {
   /** The number that identifies the stream between the two nodes, or -1 until the stream is opened. */
   number = -1;
-  /** How many bytes the slowest connection of this leg has consumed. */
+  /** How many bytes the slowest connection in `targets` has consumed. */
   bytes = 0;
   chunks = 0;
   readonly targets: readonly LegTarget[];
@@ -73,7 +73,7 @@ export class Leg {
     return this.#open.size === 0;
   }
 
-  /** Whether the owner has answered the `open` frame. */
+  /** Whether the receiving node has answered the `open` frame. Also true once every target has an outcome. */
   get answered(): boolean {
     return this.over || this.#windowBytes > 0;
   }
@@ -127,8 +127,8 @@ export class Leg {
   }
 
   /**
-   * Handles credit from the owner. Throws `malformed` if the credit exceeds what was sent, or is lower than
-   * an earlier one.
+   * Handles flow-control credit from the node that owns the connections. Throws `malformed` if the credit
+   * exceeds what was sent, or is lower than an earlier credit.
    */
   credited({ windowBytes, bytes, chunks }: Credit): void {
     const isPossible = bytes >= this.bytes && bytes <= this.#sentBytes && chunks >= this.chunks &&
@@ -145,8 +145,8 @@ export class Leg {
   }
 
   /**
-   * Handles the outcome for one connection. Throws `malformed` if the stream is reported as delivered before
-   * its end was sent.
+   * Handles the outcome that the target node reports for one connection. Throws `malformed` if that node
+   * reports a delivery before this node has sent the end of the stream.
    */
   settled({ target, outcome, bytes, chunks, reason }: Settlement): void {
     if (!this.#open.has(target)) return;

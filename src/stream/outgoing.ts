@@ -20,8 +20,8 @@ export class OutgoingStream extends WritableStream<StreamData> {
     let arrival: Promise<void> | undefined;
     super({
       async start(controller) {
-        // The signal reports an abort immediately. `abort()` below runs only after the current write has
-        // ended, which may take a long time.
+        // Listens to the controller's signal, which fires as soon as the stream is aborted. The `abort()`
+        // callback below runs only after the current write has ended, which may take a long time.
         const { signal } = controller as Controller;
         signal.addEventListener("abort", () => call.abort(signal.reason), { once: true });
         await call.open();
@@ -31,7 +31,7 @@ export class OutgoingStream extends WritableStream<StreamData> {
       },
       write: (data) => writer.write(data),
       async close() {
-        // If `writer.close()` fails, `arrival` rejects with the reason.
+        // An error of `writer.close()` can be ignored here, because `arrival` reports the failure.
         writer.close().catch(() => {});
         await arrival;
       },

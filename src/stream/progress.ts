@@ -29,8 +29,8 @@ export class Progress {
   }
 
   /**
-   * Sets how much has arrived in total. The report is made in a microtask, so synchronous calls share one
-   * report.
+   * Records the total number of bytes and chunks that have arrived. Progress is reported in a microtask, so
+   * several calls in a row produce one report.
    */
   reached(bytes: number, chunks: number): void {
     if (this.#over || (bytes <= this.#latest.bytes && chunks <= this.#latest.chunks)) return;

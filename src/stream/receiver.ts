@@ -31,8 +31,8 @@ export interface Upstream {
 }
 
 /**
- * The owner's side of a stream. It passes the data from the caller to the stream's connections on this node,
- * and gives the caller credit as fast as the slowest client reads.
+ * The receiving side of a stream, on the node that owns the target connections. Forwards the data to those
+ * connections, and grants the sender credit as fast as the slowest client reads.
  */
 export class Receiver implements TargetHost {
   readonly #number: number;
@@ -46,7 +46,7 @@ export class Receiver implements TargetHost {
   #assembly: Assembly | undefined;
   /** How much memory is reserved for the collected chunks. */
   #assemblyBytesMax = 0;
-  /** Whether there is a `ChunksTarget`. */
+  /** Whether any client gets this stream as one message per chunk (`delivery: "chunks"`). */
   #inChunks = false;
   /**
    * The checksum of what has arrived. Undefined if all clients get `delivery: "framed"`, because they verify
@@ -63,7 +63,10 @@ export class Receiver implements TargetHost {
   #creditedBytes = 0;
   #creditedChunks = 0;
   #creditTimer: Timer | undefined;
-  /** The lowest `Target.bytes` that `#slowest()` last found. No active target has consumed less. */
+  /**
+   * How many bytes the slowest target had consumed when `#slowest()` last searched for it. Every active
+   * target has consumed at least this many.
+   */
   #leastBytes = 0;
   /**
    * The index in `#targets` at which the next search for the slowest target begins. All targets before it
@@ -80,7 +83,7 @@ export class Receiver implements TargetHost {
     this.#upstream = upstream;
   }
 
-  /** Finds the connections, reserves memory and gives the first credit. */
+  /** Looks up the stream's target connections, reserves memory and grants the sender its first credit. */
   open(): void {
     this.#opening.handles.forEach((handle, index) => this.#openTarget(handle, index));
     const gathers = this.#targets.some((target) => target instanceof MessageTarget && !target.ended);
@@ -94,8 +97,8 @@ export class Receiver implements TargetHost {
     // Checks `#open` again, because the code above ends all targets if there is not enough memory.
     if (this.#open > 0) {
       this.#reserve(needed);
-      // If all clients get the stream as one message, this node buffers the whole stream anyway. So the
-      // window can be large from the start.
+      // If every client has `delivery: "message"`, this node buffers the whole stream anyway. A small window
+      // would save no memory, so the window starts large.
       if (!streams) this.#windowBytes = this.#wholeWindowBytes;
       if (gathers) {
         this.#assembly = new Assembly(this.#opening.totalBytes);
@@ -163,10 +166,12 @@ export class Receiver implements TargetHost {
     for (const target of this.#targets) if (!target.ended) target.end(ending);
   }
 
-  /** Ends the stream early, because the caller has given up or its session has ended. */
+  /**
+   * Ends the stream early. Called when the sending node gives up, or when the session with that node ends.
+   */
   abort(abortion: Abortion): void {
-    // Sends the pending credit now. If the stream comes from this node, the byte count in its result is taken
-    // from the last credit.
+    // Sends the pending credit now, so that the stream's result is up to date. For a stream that this node
+    // sends, the result takes its byte count from the last credit.
     if (this.#creditTimer !== undefined) this.#credit();
     for (const target of this.#targets) if (!target.ended) target.abort(abortion);
   }
@@ -190,7 +195,8 @@ export class Receiver implements TargetHost {
     this.#open--;
     if (!this.#opened) return;
     if (this.#open === 0) this.#close();
-    // If this target was the slowest, the remaining targets are further ahead, so credit may be due.
+    // The slowest target limits the sender's credit. If that target has just ended, the sender may now get
+    // more credit.
     else this.progressed();
   }
 
@@ -344,8 +350,8 @@ export class Receiver implements TargetHost {
     const inFlight = weightOf(this.#bytes - this.#creditedBytes, this.#chunks - this.#creditedChunks);
     if (inFlight * 2 > this.#windowBytes) this.#grow();
     this.#creditedBytes = slowest.bytes;
-    // Keeps the credited chunk count from decreasing when another target becomes the slowest: for
-    // the same bytes, one SDK client may report fewer chunks than another.
+    // The chunk count in a credit must never decrease. But `slowest` may be a different target than last
+    // time, and two SDK clients may report different chunk counts for the same bytes.
     this.#creditedChunks = Math.max(this.#creditedChunks, slowest.chunks);
     this.#upstream.credit({
       stream: this.#number,
@@ -355,7 +361,10 @@ export class Receiver implements TargetHost {
     });
   }
 
-  /** Doubles the window if the budgets of the node and of all connections allow it. */
+  /**
+   * Doubles the flow-control window, up to `streamWindowBytes`. Does nothing if the larger window would
+   * exceed the memory budget of this node or of any target connection.
+   */
   #grow(): void {
     const extra = Math.min(this.#windowBytes, this.#local.options.streamWindowBytes - this.#windowBytes);
     const holders = this.#targets.filter((target) => !target.ended && !(target instanceof MessageTarget));
@@ -402,8 +411,9 @@ export class Receiver implements TargetHost {
   }
 
   /**
-   * Aborts a stream whose data differ from what was sent. The session with the peer stays open: data are not
-   * corrupted in transit, so the application has probably modified a buffer after its source yielded it.
+   * Aborts a stream whose data differ from what was sent. The likely cause is that the application modified a
+   * buffer after the stream's source had yielded it. The link is not at fault, so the session with the peer
+   * stays open.
    */
   #corrupted(what: string): void {
     const cause = "were the bytes changed after the source had yielded them?";

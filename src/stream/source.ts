@@ -58,8 +58,8 @@ export function openSource(source: StreamSource): OpenedSource {
 }
 
 /**
- * Like `ReadableStream.from()`, but also destroys a Node stream when the result is cancelled. The types of
- * Bun lack `ReadableStream.from()`.
+ * Like `ReadableStream.from()`, which Bun's type definitions lack. If `source` is a Node.js stream,
+ * cancelling the returned stream also destroys `source`.
  */
 function from(source: AsyncIterable<StreamData> | Iterable<StreamData>): ReadableStream<StreamData> {
   const iterator = iteratorOf(source);

@@ -70,8 +70,8 @@ export class StreamPeer implements OwnerNode, Upstream {
 
   open(leg: Leg, opening: Opening): boolean {
     const number = this.#nextNumber;
-    // The peer expects `open` frames with consecutive stream numbers. If this frame is refused, another
-    // stream may open first, so the counter advances only after a successful send.
+    // The peer expects consecutive stream numbers, so the counter advances only after a successful send.
+    // After a failed send, the next stream to open gets this number.
     if (!this.#send(leg, encodeOpen(number, opening))) return false;
     this.#nextNumber = (number + 1) >>> 0;
     leg.number = number;
@@ -80,7 +80,7 @@ export class StreamPeer implements OwnerNode, Upstream {
   }
 
   data(leg: Leg, payload: Bytes): boolean {
-    // Legs that are already waiting send before this one.
+    // If other streams are waiting for room in the lane, this stream queues behind them.
     return this.#waiting.size > 0 ? this.#wait(leg) : this.#send(leg, payload, dataHead(leg.number));
   }
 
@@ -101,7 +101,7 @@ export class StreamPeer implements OwnerNode, Upstream {
   writable(): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    // A leg that finds the lane full again is added back to `#waiting`.
+    // If the lane fills up again, `#send()` puts the leg back into `#waiting`.
     for (const leg of waiting) leg.writable();
   }
 
@@ -139,8 +139,9 @@ export class StreamPeer implements OwnerNode, Upstream {
 
   #tell(): void {
     this.#isTellScheduled = false;
-    // A `not-found` outcome must arrive before the first credit, which tells the caller that the stream is
-    // open. The caller looks for a missing connection on other nodes only while the stream is opening.
+    // Outcomes are sent before credits. The first credit tells the sending node that the stream is open. If a
+    // `not-found` outcome arrived after that credit, the sending node would no longer look for the connection
+    // on other nodes.
     if (this.#settlements.length > 0) this.#tellSettled();
     const credits = this.#credits;
     this.#credits = new Map();
@@ -162,7 +163,7 @@ export class StreamPeer implements OwnerNode, Upstream {
     if (said.kind === "open") return this.#opened(said.stream, said.opening);
     const receiver = this.#receivers.get(said.stream);
     if (receiver === undefined) {
-      // The stream has ended on this node, and the caller did not know that when it sent the frame.
+      // Ignores late frames of a stream that has already ended on this node.
       if (said.stream < this.#nextExpected) return;
       throw new FlotillaError(
         "malformed",

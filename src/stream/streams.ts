@@ -44,12 +44,12 @@ export interface StreamsContext {
 export interface StreamsInFlight {
   /** The number of calls on this node that have not ended. */
   readonly calls: number;
-  /** The number of streams to and from other nodes, and from this node to its own connections. */
-  readonly streams: number;
   /**
-   * The number of this node's own connections that are busy: a stream to them is open, or data of an earlier
-   * stream are still in their outbox.
+   * The number of streams in flight. Counts the streams between this node and its peers, and the streams that
+   * this node sends to its own connections.
    */
+  readonly streams: number;
+  /** The number of local connections that have an open stream, or still have stream data in their outbox. */
   readonly connections: number;
   /** The number of bytes that are reserved for streams to this node's own connections. */
   readonly reservedBytes: number;
@@ -244,8 +244,8 @@ export class ClusterStreams implements LinkService {
   }
 
   /**
-   * `known` has the options that the source determines, such as the length of a `Blob`. Values in `options`
-   * take precedence.
+   * Validates the arguments and creates a `StreamCall`. `known` holds defaults for `options` that come from
+   * the source, such as the length of a `Blob`.
    */
   #call(
     connectionIds: readonly string[],

@@ -9,7 +9,7 @@ import type { Abortion, Ending } from "./frames.ts";
 import { Feed, type Outlet } from "./outlet.ts";
 import type { Watch, Watched } from "./stall_watch.ts";
 
-/** A chunk, in the representation that each delivery mode needs. */
+/** One chunk of a stream in three forms. The stream's `delivery` option decides which form is used. */
 export interface Chunk {
   readonly payload: Bytes;
   /** The chunk as an application message: a string for text streams, otherwise bytes. */
@@ -47,7 +47,10 @@ export abstract class Target implements Watched, Consumer {
   readonly limitMs: number;
   /** How many bytes of the connection's budget are reserved for the stream. */
   reservedBytes: number;
-  /** How many bytes the client has consumed. The caller gets credit for them. */
+  /**
+   * How many bytes the client has consumed. The flow-control credit for the stream's sender is based on this
+   * count.
+   */
   bytes = 0;
   chunks = 0;
   watch: Watch | undefined = undefined;
@@ -59,7 +62,7 @@ export abstract class Target implements Watched, Consumer {
   #ended = false;
   readonly #unsubscribe: Unsubscribe;
 
-  /** Creates the target for a connection, which must be open. */
+  /** The connection in `outlet` must be open. */
   constructor({ index, host, outlet, memory, reservedBytes, stallTimeoutMs }: TargetOptions) {
     this.index = index;
     this.host = host;
@@ -85,7 +88,10 @@ export abstract class Target implements Watched, Consumer {
     this.ending = ending;
   }
 
-  /** Ends the stream early, because the sending node has given up or was lost, or the data are corrupt. */
+  /**
+   * Ends the stream early. Called if the sending node aborts the stream, if that node is lost, or if the data
+   * are corrupt.
+   */
   abort(abortion: Abortion): void {
     this.tellAborted(abortion);
     this.over("closed", abortion.reason);
@@ -189,7 +195,7 @@ export class MessageTarget extends Target {
     this.chunks++;
   }
 
-  /** Sends the collected message. */
+  /** Sends all data of the stream to the client as one message. */
   whole(data: string | Bytes): void {
     this.memory.progressed(this, 0, this.bytes);
     this.send(data, this.bytes, true, () => {
@@ -229,11 +235,12 @@ export class FramedTarget extends Target {
   }
 
   /**
-   * While no frames are waiting to be sent, measures progress by how much the client's application has read.
+   * Returns a measure of the client's progress, or undefined if the stream is not waiting for the client.
+   * When all queued frames have been sent, the measure is how much the client's application has read.
    */
   override mark(): number | undefined {
     if (!this.feed.idle) return super.mark();
-    // An increase in either count is progress.
+    // Adds bytes and chunks, so that the mark advances when either number grows.
     const taken = this.bytes + this.chunks;
     const isWaiting = taken < this.sentBytes + this.#sentChunks || this.ending !== undefined;
     return isWaiting ? taken : undefined;
@@ -249,8 +256,8 @@ export class FramedTarget extends Target {
   // --- Called for frames from the client ---
 
   /**
-   * Handles credit from the client. Throws `malformed` if the credit exceeds what was sent, or is lower than
-   * an earlier one.
+   * Handles a credit frame, in which the client reports how much of the stream it has read. Throws
+   * `malformed` if a count exceeds what was sent, or has decreased since the previous frame.
    */
   credited(bytes: number, chunks: number): void {
     const isPossible = bytes >= this.bytes && bytes <= this.sentBytes && chunks >= this.chunks &&
@@ -291,7 +298,8 @@ export class FramedTarget extends Target {
   protected override tellAborted({ code, reason }: Abortion): void {
     this.feed.items.clear();
     const frame = encodeAbort(this.#stream, code, reason);
-    // The frame needs a queue of its own, because `over()` clears the queue of this target.
+    // Puts the `abort` frame into a new queue. In `this.feed`, `over()` could discard the frame before it is
+    // sent.
     this.outlet.push(new Feed(), { data: frame, bytes: frame.byteLength, message: false, done: () => {} });
   }
 

@@ -109,7 +109,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client that joins and leaves 10,000 times a second does not cause a slower member to be disconnected", async () => {
+  test("a client that joins and leaves a channel 10,000 times a second does not get a slow member disconnected", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
@@ -128,7 +128,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client that floods the node with members() gets one reply per turn of the event loop, and none after it disconnects", async () => {
+  test("a node answers a flood of members() calls one per turn of the event loop, until the client disconnects", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

@@ -56,7 +56,7 @@ describe("channels", () => {
     expect(bob.received).toEqual([new Uint8Array([1]), new Uint8Array([2])]);
   });
 
-  test("once add() has resolved, the subscriber gets the next publication, even from a high-latency node", async () => {
+  test("once add() has resolved, the subscriber gets the next publication from another node, even over a slow link", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     sim.hub.setFaults({ latencyMs: 20 });
@@ -67,7 +67,7 @@ describe("channels", () => {
     expect(bob.received).toEqual(["hi"]);
   });
 
-  test("a subscriber on a node that has just started gets what is published after add() has resolved", async () => {
+  test("once add() has resolved, the subscriber gets publications even if its node has just started", async () => {
     await using it = await world();
     const { sim, a } = it;
     sim.hub.setFaults({ latencyMs: 20 });
@@ -84,7 +84,7 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("void").members())).toEqual([]);
   });
 
-  test("a publication waits while the shared client memory is full, and then reaches each subscriber exactly once", async () => {
+  test("a publication waits while `clientBytesMax` is used up, and then reaches each subscriber exactly once", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a, b } = it;
     const names = Array.from({ length: 20 }, (_, index) => `client-${index}`);
@@ -107,7 +107,7 @@ describe("channels", () => {
     expect(late.received).toEqual(texts.slice(1));
   });
 
-  test("a subscriber that stalls for ten seconds still gets every message for which publish() counted it", async () => {
+  test("if publish() counts a subscriber as reached, the subscriber gets the message even after stalling for ten seconds", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const bob = b.connect("bob", 0);
@@ -152,7 +152,7 @@ describe("channels", () => {
     }
   });
 
-  test("empty publications count towards the limit of publications that wait for memory", async () => {
+  test("even empty publications take up room in the queue where publications wait for free memory", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a } = it;
     const room = a.cluster.channel("news");
@@ -160,13 +160,14 @@ describe("channels", () => {
       a.connect(name, 10_000);
       await sim.settle(room.add(name));
     }
-    // The first publication fills the client memory. The second one leaves 10 kB of the queue free.
+    // The first publication uses up the memory for clients (`clientBytesMax`). The second one has to wait,
+    // and fills all but 10 kB of the queue.
     const lengths = [100_000, ROUTER_DEFAULTS.waitingBytesMax - 10_000, ...Array(100).fill(0)];
     const published = lengths.map((length) => room.publish(new Uint8Array(length)));
     expect((await sim.settle(Promise.all(published))).at(-1)).toEqual({ connections: 0, unknown: 1 });
   });
 
-  test("a short publication that waits for memory does not keep its node-to-node packet in memory", async () => {
+  test("a short publication that is queued does not retain the whole packet in which it arrived", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a, b } = it;
     const [alice] = [b.connect("alice", 1_000), b.connect("bob", 1_000)];
@@ -190,7 +191,7 @@ describe("channels", () => {
     expect(await sim.settle(published)).toEqual({ connections: 1, unknown: 1 });
   });
 
-  test("publish() counts a node as `unknown` at once if the publication is too long for that node", async () => {
+  test("publish() does not wait for a node whose `messageBytesMax` is too small, and counts that node as `unknown`", async () => {
     await using it = await world();
     const { sim, a } = it;
     const d = await sim.node("d", { messageBytesMax: 100_000 });
@@ -248,7 +249,7 @@ describe("channels", () => {
     },
   );
 
-  test("a connection that was removed from a channel gets nothing more from it, and a second removal resolves with false", async () => {
+  test("a connection gets no more publications after its removal from the channel", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const bob = b.connect("bob");
@@ -413,7 +414,7 @@ describe("members", () => {
     expect([...new Set(lists.map(({ length }) => length))]).toEqual([100]);
   });
 
-  test("members() lists a connection that was added while an earlier call was in flight", async () => {
+  test("members() lists a newly added connection even if an older members() call is still in flight", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     for (const name of ["alice", "ann"]) a.connect(name);
@@ -443,7 +444,8 @@ describe("members", () => {
     const first = Promise.all(rooms.map(count));
     const second = count("news-149");
     expect([...new Set(await sim.settle(first))]).toEqual([100, "backpressure"]);
-    // The second call does not inherit the failure of the query that it has waited for.
+    // `second` waited for an earlier query about the same channel. That query failed, but `second` must
+    // succeed.
     expect(await sim.settle(second)).toBe(100);
   });
 
@@ -491,7 +493,7 @@ describe("members", () => {
     expect(events).toEqual(["join ann", "leave ann"]);
   });
 
-  test("if one connection of a user is removed and the other is then lost, members() lists the lost one during leaveDelayMs", async () => {
+  test("during leaveDelayMs, members() lists a user's lost connection, not one that was removed earlier", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -523,7 +525,7 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
-  test("a user has 5 s to reconnect, even if a node that had another of the user's connections goes down in the meantime", async () => {
+  test("a user's 5 s to reconnect are not cut short when a node with another of the user's connections goes down", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
     const left: unknown[] = [];
@@ -589,7 +591,7 @@ describe("members", () => {
     expect(joined).toEqual(["ann"]);
   });
 
-  test("a new node emits `join` for new members while it still waits for an unreachable node", async () => {
+  test("a starting node emits `join` events even while an unreachable peer delays its initial sync", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     sim.hub.block("d", "c");
@@ -605,7 +607,7 @@ describe("members", () => {
     expect(joined).toEqual(["ann", "dan"]);
   });
 
-  test("if a `join` listener removes the client, `leave` follows `join`, and the client sees no later joins", async () => {
+  test("a client that is removed by a `join` listener receives no further `join` events", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -623,7 +625,7 @@ describe("members", () => {
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
   });
 
-  test("if a `join` listener closes the joining connection, the node stops tracking joins and leaves for that client", async () => {
+  test("a node stops tracking a channel's presence if a `join` listener unregisters the only client that watches the channel", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -631,7 +633,8 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
-    // If the node still tracked joins and leaves, it would list `eve` until `leaveDelayMs` had passed.
+    // A node that tracks joins and leaves would list `eve` for `leaveDelayMs`. So an empty list shows that
+    // the tracking has stopped.
     expect(await room.members()).toEqual([]);
   });
 
@@ -691,7 +694,7 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
-  test("when a node with many members dies, the `leave` events for clients are spread over several turns of the event loop", async () => {
+  test("when a node with many channel members dies, a surviving node spreads the `leave` events over several turns of the event loop", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const { channels } = a.cluster.serving;
@@ -812,7 +815,7 @@ describe("a node that does not answer", () => {
     expect(bob.received).toEqual(["hi"]);
   });
 
-  test("add() waits until an unresponsive node is declared down and then succeeds, even after deliveryTimeoutMs", async () => {
+  test("add() succeeds once an unresponsive node is declared down, even if that takes longer than deliveryTimeoutMs", async () => {
     await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
@@ -850,7 +853,7 @@ describe("a node that does not answer", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("x"))).toEqual({ connections: 1, unknown: 1 });
   });
 
-  test("publish() stops waiting for a silent node once the node is suspect, and later calls do not wait for it", async () => {
+  test("publish() does not wait for a node once that node is suspected to be down", async () => {
     await using it = await world();
     const { sim, a, c } = it;
     c.connect("cat");
@@ -865,7 +868,7 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
-  test("if a node starts during a partition, SDK clients are later warned of missed publications; a normal start causes no warning", async () => {
+  test("if a node starts during a partition, SDK clients are warned of missed publications when the partition heals", async () => {
     await using it = await world();
     const { sim, a } = it;
     const alice = a.connectSdk("alice");
@@ -885,7 +888,7 @@ describe("a node that does not answer", () => {
     expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
   });
 
-  test("if an unreachable node restarts, SDK clients are warned of missed publications; a normal restart causes no warning", async () => {
+  test("when a node restarts, SDK clients are warned of missed publications only if that node had been unreachable", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const alice = a.connectSdk("alice");
@@ -936,7 +939,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     return { ...it, events };
   }
 
-  test("no `leave` or `join` is emitted if a moving client's new node adds it to a room while its old node removes it", async () => {
+  test("a moving client causes no `leave` or `join` if add() on the new node races with remove() on the old node", async () => {
     await using it = await moving();
     const { sim, a, b, events } = it;
     const joined = b.cluster.channel("room:1").add("alice");

@@ -53,7 +53,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   const choose = ({ page }: BrowserPage, name: string): Promise<void> =>
     page.getByRole("button", { name, exact: true }).click();
 
-  /** Returns the code with which the server closes a new WebSocket of the page. */
+  /** Opens a WebSocket from the page, waits until the server closes it, and returns the close code. */
   const closeCode = (page: Page): Promise<number> =>
     page.evaluate<number>(
       "new Promise((resolve) => new WebSocket(`ws://${location.host}/ws`).onclose = (event) => resolve(event.code))",
@@ -129,7 +129,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
-  test("a server does not crash if somebody signs in while it shuts down", async () => {
+  test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
       fetch(`${urls[2]}/sign-in/dora`, { method: "POST" }).then(() => true, () => false);

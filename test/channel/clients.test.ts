@@ -77,7 +77,7 @@ async function plain(
 }
 
 describe("SDK clients in channels", () => {
-  test("clients of different nodes get text and bytes, and know who has published them", async () => {
+  test("a subscriber receives text and binary messages from a client of another node, with the publisher's identity", async () => {
     const [ann, bob] = [await sdk(a, "user=ann"), await sdk(b, "user=bob")];
     const heard: unknown[] = [];
     const room = bob.channel("news");
@@ -152,7 +152,7 @@ describe("SDK clients in channels", () => {
     expect(await members).toBe("resolved");
   });
 
-  test("authorize gets the client's identity, decides what the client may do in a channel, and is not asked again about a right that it has granted", async () => {
+  test("authorize is asked about each of a client's channel actions, unless it has already allowed that action", async () => {
     const ann = await sdk(a, "user=ann");
     accesses.length = 0;
     decide = ({ name }) => name === "open";
@@ -170,7 +170,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client gets the event `removed` when a server removes it from a channel, and loses the rights that authorize has granted", async () => {
+  test("a client that is removed from a channel loses the rights that authorize granted for that channel", async () => {
     const ann = await sdk(a, "user=ann");
     const room = ann.channel("news");
     const removed: string[] = [];
@@ -186,7 +186,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client that a server has added to a channel can leave it, and gets the event `removed` when a server removes it", async () => {
+  test("a client gets the event `removed` when a server removes it from a channel, but not when it unsubscribes", async () => {
     const ann = await sdk(a, "user=ann");
     const removed: string[] = [];
     const room = ann.channel("news");
@@ -215,7 +215,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client that has just connected handles a removal from a channel and a reply to subscribe() in order of arrival", async () => {
+  test("in a newly connected client, a reply to subscribe() does not overtake an earlier removal from the channel", async () => {
     decide = () => true;
     // The client holds back its first events until this clock advances.
     const clock = new SimClock();
@@ -263,7 +263,7 @@ describe("SDK clients in channels", () => {
       userId: "eve",
       info: "from the server",
     }]);
-    // `authorize` refuses everything, but the identity allows this channel.
+    // `authorize` refuses every channel, but room:2 is in the `channels` of eve's identity.
     await eve.channel("room:2").subscribe();
     expect(await codeOf(eve.channel("room:3").subscribe())).toBe("unauthorized");
     expect(await b.cluster.channel("room:2").members()).toMatchObject([{ info: "from the server" }]);
@@ -292,7 +292,7 @@ describe("clients without the SDK in channels", () => {
 });
 
 describe("the tabs of a user", () => {
-  test("several tabs of a user stay connected, and can be reached and closed together", async () => {
+  test("user().publish() and user().close() reach all of a user's connections, on all nodes", async () => {
     const tabs = [await sdk(a, "user=ann"), await sdk(a, "user=ann"), await sdk(b, "user=ann")];
     const heard: unknown[] = [];
     for (const tab of tabs) tab.on("message", (data) => heard.push(data));
@@ -321,7 +321,7 @@ test("onMessage gets the identity of the client", async () => {
   ann.close();
 });
 
-test("an SDK client reconnects and resubscribes if authorize throws while its credentials are renewed", async () => {
+test("an SDK client reconnects and resubscribes if authorize throws during a renewal of credentials", async () => {
   let lifetimeMs = 1_000;
   let asked = 0;
   await using node = await serveNode({ nodeId: "c", dev: true, raft: false, logger: silentLogger }, {

@@ -128,7 +128,7 @@ describe("a client", () => {
     expect([await it.sim.settle(first), await it.members("news")]).toEqual(["handler-failed", ["alice"]]);
   });
 
-  test("a pending subscribe request cannot use a right that was granted before the client was removed from the channel", async () => {
+  test("removing a client from a channel invalidates the authorization of its pending subscribe request", async () => {
     const maySee = Promise.withResolvers<boolean>();
     const mayReturn = Promise.withResolvers<boolean>();
     const answers = [true];
@@ -155,7 +155,7 @@ describe("a client", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a client gets every answer even if its concurrent requests need more rights than the node can cache", async () => {
+  test("a node answers all concurrent requests of a client, even if they overflow the cache of `authorize` results", async () => {
     const asked: string[] = [];
     await using it = await world(async ({ name }) => {
       asked.push(name);
@@ -214,7 +214,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("if authorize refuses a channel after the client has disconnected, the client's next connection is not affected", async () => {
+  test("a late refusal from authorize for a closed connection does not affect the client's next connection", async () => {
     const answers = [Promise.resolve(true)];
     await using it = await world(() => answers.shift() ?? Promise.resolve(false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -242,7 +242,7 @@ describe("new credentials", () => {
     ]);
   });
 
-  test("a refusal for one channel takes effect without waiting for authorize to check the client's other channels", async () => {
+  test("a client loses a forbidden subscription without waiting for authorize to check its other channels", async () => {
     await using it = await world(({ identity, name }) =>
       identity.tags === undefined || sleep(it.node.clock, 1_000).then(() => name !== "secret")
     );
@@ -252,7 +252,7 @@ describe("new credentials", () => {
     expect(await it.members("secret")).toEqual([]);
   });
 
-  test("new credentials can swap one channel for another when the client is at its channel limit", async () => {
+  test("a client at its channel limit joins a channel that new credentials grant, if the credentials also revoke a channel", async () => {
     await using it = await world(({ identity, name }) => identity.channels === undefined || name !== "0");
     await it.sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
@@ -261,7 +261,7 @@ describe("new credentials", () => {
     expect(await it.members("new")).toEqual(["alice"]);
   });
 
-  test("new credentials for a different user are refused, so the connection closes when the old ones expire", async () => {
+  test("a client cannot postpone the expiry of its connection with the credentials of a different user", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
     const renewed: Identity[] = [];
@@ -290,7 +290,7 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
-  test("a client cannot keep a subscription by renewing its credentials faster than authorize can refuse it", async () => {
+  test("a client cannot keep a forbidden subscription by renewing its credentials faster than authorize answers", async () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -335,7 +335,7 @@ describe("new credentials", () => {
     expect(it.sink.closedWith?.code).toBe(4001);
   });
 
-  test("if authenticate accepts two renewals out of order, the newer credentials stay in effect", async () => {
+  test("renewed credentials are not overwritten when authenticate accepts an older renewal late", async () => {
     await using it = await world(() => false);
     const old = Promise.withResolvers<Identity>();
     const answers = [old.promise];
@@ -363,7 +363,7 @@ describe("new credentials", () => {
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
   });
 
-  test("if a client unsubscribes and add() subscribes it again, a late refusal of the old subscription does not end the new one", async () => {
+  test("a late refusal from authorize for an ended subscription does not end a newer subscription made by add()", async () => {
     const late = Promise.withResolvers<boolean>();
     const answers = [true];
     await using it = await world(() => answers.shift() ?? late.promise);
@@ -376,7 +376,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("new credentials without `info` clear a member's `info` if it came from the old credentials, but not if add() set it", async () => {
+  test("renewing credentials clears the `info` that came from the old credentials, but keeps an `info` that add() has set", async () => {
     await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
     const room = it.node.cluster.channel("room:1");
     await it.sim.settle(it.channels.subscribe("room:1"));
@@ -397,7 +397,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("a subscription refused under the old credentials is checked again with the new ones", async () => {
+  test("if a client renews its credentials while authorize is pending, a refusal of the old credentials does not fail the subscription", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
     await using it = await world(() => answers.shift() ?? Promise.resolve(true));
@@ -410,7 +410,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("a client that loses the presence right is removed from the channel, even if its previous credentials listed that channel", async () => {
+  test("a client is removed from a channel when authorize denies it presence, even if the client's previous credentials allowed that channel", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
@@ -420,7 +420,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a client that loses the presence right is removed from the channel, even if it has subscribed again without presence", async () => {
+  test("a client that subscribed first with presence and then without is removed from the channel when it loses the presence right", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.channels.subscribe("room:1", true));
@@ -430,7 +430,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a refusal by authorize ends a subscription even while the client is repeatedly removed from another channel", async () => {
+  test("repeatedly removing a client from one channel does not keep authorize from revoking its subscription to another", async () => {
     const answers = [true];
     await using it = await world(() => answers.shift() ?? sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));

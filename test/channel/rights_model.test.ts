@@ -42,7 +42,10 @@ interface Connection {
   /** The newest credentials that `authenticate` has accepted. */
   token: Token;
   renewedAt?: number;
-  /** A copy of `token.channels`. When the application calls `remove()`, that channel is deleted here. */
+  /**
+   * The channels in `token.channels`, except those from which the application has since removed the
+   * connection with `remove()`.
+   */
   listed: Record<string, { readonly info?: unknown }>;
   /**
    * For each channel, why the connection may be subscribed: the client asked, its token listed the channel,
@@ -61,20 +64,24 @@ class World {
   readonly #replies: Replies;
   readonly #tokens: Token[] = [];
   /**
-   * `#wanted` holds the channels that the SDK considers subscribed, `#watched` those with a `join` listener.
+   * `#wanted` holds the channels to which the SDK believes it is subscribed. `#watched` holds the channels
+   * that have a `join` listener.
    */
   readonly #wanted = new Set<string>();
   readonly #watched = new Set<string>();
   /** The channels in which the SDK has seen `bob` join. */
   readonly #sawBob = new Set<string>();
-  /** The connection on which each publication first arrived. The SDK may resend one after a reconnect. */
+  /**
+   * The connection on which each publication first arrived. After a reconnect, the SDK may send the same
+   * publication again.
+   */
   readonly #publishers = new Map<unknown, Connection>();
   #connection: Connection | undefined;
   #disconnect = (): void => {};
   #pendingCalls = 0;
   /**
-   * Credentials issued from this time on do not expire, so renewals stop. Each renewal rechecks the
-   * subscriptions, which could hide a bug before the test sees it.
+   * The time at which renewals stop: credentials issued from then on never expire. Renewals must stop because
+   * each one rechecks the subscriptions, and could remove a wrong subscription before the test detects it.
    */
   readonly #lastRenewalAt: number;
   #mayFail = false;

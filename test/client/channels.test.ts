@@ -68,7 +68,7 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
-  test("subscribe() rejects if the node gives up on authorize after 10 seconds", async () => {
+  test("subscribe() waits long enough to receive the node's error when authorize() times out after 10 seconds", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     const client = await node.connect({ clock });
@@ -118,7 +118,7 @@ test("a reconnected client retries its subscription after a pause if the node an
   client.close();
 });
 
-test("a client that begins to listen for members does not get the event `subscribed` again", async () => {
+test("adding a `join` listener to a subscribed channel does not emit `subscribed` again", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   let count = 0;
@@ -133,7 +133,7 @@ test("a client that begins to listen for members does not get the event `subscri
   client.close();
 });
 
-test("a client unsubscribes after subscribe() has failed, because another subscribe request in flight may still succeed", async () => {
+test("a client unsubscribes when subscribe() fails while a second subscribe request is in flight", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const subscribed = codeOf(room.subscribe());
@@ -144,7 +144,7 @@ test("a client unsubscribes after subscribe() has failed, because another subscr
   expect((socket.frames.at(-1) as RequestFrame).topic).toBe(TOPIC.unsubscribe);
 });
 
-test("a publication in a channel whose name is too long is refused, and reaches no other channel", async () => {
+test("publish() rejects and sends nothing if the channel name is too long", async () => {
   const { client, socket } = await connected();
   expect(await codeOf(client.channel("x".repeat(300)).publish("hi"))).toBe("invalid-option");
   expect(socket.frames).toEqual([]);
@@ -187,7 +187,7 @@ test("a publication that is neither text nor a Uint8Array is refused", async () 
   expect([await Promise.all(codes), socket.frames]).toEqual([["invalid-option", "invalid-option"], []]);
 });
 
-test("a notice of missed publications does not emit `subscribed` while the subscription is still pending", async () => {
+test("a channel whose subscription is pending does not emit `subscribed` when the node reports that the client missed publications", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   let count = 0;
@@ -252,7 +252,7 @@ test("a client resubscribes and unsubscribes even if it has reached its limit of
   client.close();
 });
 
-test("a client without the `presence` permission can subscribe once it has removed its `join` listener", async () => {
+test("subscribe() no longer asks for presence after the `join` listener is removed", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const stop = room.on("join", () => {});

@@ -1,4 +1,4 @@
-/** Sending and receiving messages, and how a connection of a client ends. Uses sockets in memory. */
+/** Tests how a client sends and receives messages, and how its connection ends. Uses in-memory sockets. */
 import { describe, expect, test } from "bun:test";
 import {
   encodeAbort,
@@ -102,7 +102,7 @@ describe("a connected client", () => {
 });
 
 describe("closing", () => {
-  test("a client reports once that its connection has ended, with the node's close code and reason, and then cannot send any more", async () => {
+  test("a client emits exactly one `close` event, with the node's close code and reason", async () => {
     const { client, socket } = await connected();
     const closes: unknown[] = [];
     client.on("close", (close) => void closes.push(close));
@@ -250,7 +250,7 @@ describe("a client that has reconnected", () => {
     client.close();
   });
 
-  test("a client that reconnects to the same node repeats an unanswered request. If it reaches another node, the request rejects with `node-lost`", async () => {
+  test("a client repeats an unanswered request only if it reconnects to the same node", async () => {
     const node = new AnsweringNode();
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
     node.isSilent = true;
@@ -267,7 +267,7 @@ describe("a client that has reconnected", () => {
     client.close();
   });
 
-  test("a client waits for the replies of a node that shuts down, and sends newer messages to the next node", async () => {
+  test("when its node shuts down, a client waits for pending replies and keeps new messages for the next connection", async () => {
     const node = new AnsweringNode();
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
     node.isSilent = true;

@@ -20,7 +20,7 @@ describe("a client that connects", () => {
     client.close();
   });
 
-  test("a new client receives everything that arrives right after the hello, in order and including the close", async () => {
+  test("a new client emits `message`, `stream` and `close` events in order, even if they directly follow the hello", async () => {
     const node = new FakeNode((socket) => {
       welcome(socket);
       socket.say("one");
@@ -28,8 +28,8 @@ describe("a client that connects", () => {
       socket.say("two");
       socket.lose(1001, "leaving");
     });
-    // If an application wraps `connect()` in async functions, it adds its listeners some microtasks after
-    // `connect()` has resolved.
+    // These async wrappers delay the `on()` calls below by a few microtasks, as an application's wrappers
+    // would. The listeners must not miss any event.
     const open = async () => await (async () => await node.connect())();
     const client = await open();
     const heard: unknown[] = [];
@@ -204,7 +204,7 @@ describe("query", () => {
     client.close();
   });
 
-  test("a client with the option `query` keeps trying to reconnect after the node has rejected new credentials", async () => {
+  test("a client that gets its credentials from a `query` function keeps reconnecting after the node has rejected them", async () => {
     const node = new FakeNode((socket) => {
       if (node.sockets.length !== 2) return welcome(socket);
       socket.open();
@@ -217,7 +217,7 @@ describe("query", () => {
   });
 });
 
-test("a client keeps following a redirect even if the target node has refused the connection many times", async () => {
+test("a client follows a redirect even to a node that has already refused it many times", async () => {
   let refusals = 0;
   const node = new FakeNode((socket) => {
     if (node.sockets.length === 1) return welcome(socket);

@@ -36,7 +36,7 @@ describe("credits", () => {
     client.close();
   });
 
-  test("a credit is sent for every 128 KiB while more data is waiting", async () => {
+  test("while unread data remains, a client sends a credit for every 128 KiB that the application reads", async () => {
     const { client, socket, stream } = await streaming();
     for (let chunk = 0; chunk < 16; chunk++) socket.data(1, pattern(32 * KIB));
     const reader = stream.readable.getReader();
@@ -49,7 +49,7 @@ describe("credits", () => {
     client.close();
   });
 
-  test("a credit is sent as soon as everything that has arrived was read, because a node with a small window sends nothing more until then", async () => {
+  test("a client sends a credit as soon as the application has read all received data", async () => {
     const { client, socket, stream } = await streaming();
     socket.data(1, pattern(10));
     socket.data(1, pattern(10));
@@ -88,7 +88,7 @@ describe("credits", () => {
     await read.catch(() => undefined);
   });
 
-  test("a credit is sent for every 1,024 chunks, even if they are short", async () => {
+  test("a client sends a credit after every 1,024 chunks read, however short the chunks are", async () => {
     const { client, socket, stream } = await streaming();
     for (let chunk = 0; chunk < 3_000; chunk++) socket.data(1, pattern(1));
     const reader = stream.readable.getReader();
@@ -98,7 +98,7 @@ describe("credits", () => {
     client.close();
   });
 
-  test("a credit is also sent for empty chunks, although readers do not get them", async () => {
+  test("a client sends a credit for an empty chunk without waiting for a read", async () => {
     const { client, socket } = await streaming();
     socket.data(1, new Uint8Array(0));
     await settled();
@@ -170,7 +170,7 @@ describe("progress", () => {
     client.close();
   });
 
-  test("the progress of a stream is reported at most once per turn of the event loop, even if a listener throws, and the last report is the total", async () => {
+  test("the progress of a stream is reported at most once per turn of the event loop", async () => {
     const { client, socket, stream } = await streaming();
     const told: number[] = [];
     stream.onProgress(() => {
@@ -196,7 +196,7 @@ describe("progress", () => {
     client.close();
   });
 
-  test("the progress of a stream can be iterated from the current value to the total", async () => {
+  test("watchProgress() yields a stream's current progress and then each update until the stream ends", async () => {
     const { client, socket, stream } = await streaming();
     const seen: IncomingProgress[] = [];
     const watched = (async () => {
@@ -244,7 +244,7 @@ describe("rates", () => {
     expect(Math.abs(rate.perSecond(10_000) - 2_000)).toBeLessThan(200);
   });
 
-  test("the rate of a stream falls to 0 when no data arrives", () => {
+  test("the measured transfer rate of a stream drops when data stops arriving", () => {
     const rate = new Rate(0);
     for (let at = 0; at <= 3_000; at += 10) rate.add(10, at);
     expect(rate.perSecond(3_000)).toBeGreaterThan(900);

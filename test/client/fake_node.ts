@@ -33,7 +33,7 @@ type Listener = (event: SocketEvent) => void;
 
 export const HEAD: StreamHead = { text: false, totalBytes: null, metadata: null };
 
-/** The socket of one client, with methods for the client and for the node. */
+/** A fake WebSocket for one client. It has extra methods with which a test plays the node's side. */
 export class FakeSocket implements StandardWebSocket {
   readonly url: string;
   readonly offered: readonly string[];

@@ -1,4 +1,7 @@
-/** Tests listeners that call the client while it emits an event. Uses in-memory sockets and virtual time. */
+/**
+ * Tests calling the client's methods from inside its event listeners. Uses in-memory sockets and virtual
+ * time.
+ */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import type { FlotillaClient } from "../../src/client/contract.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -16,7 +19,7 @@ beforeEach(async () => {
 afterEach(() => client.close());
 
 for (const event of ["disconnect", "reconnecting"] as const) {
-  test(`reconnect() in a \`${event}\` listener opens only one connection, and follows the redirect`, async () => {
+  test(`reconnect() in a \`${event}\` listener opens exactly one connection, to the redirect URL if there is one`, async () => {
     client.on(event, () => client.reconnect());
     node.sockets[0]?.lose(1006);
     await clock.advance(1_000);
@@ -36,7 +39,7 @@ for (const event of ["disconnect", "reconnecting"] as const) {
   });
 }
 
-test("a `removed` listener that subscribes again does not loop after the client has closed", async () => {
+test("subscribe() on a closed client does not emit `removed`, so a listener that resubscribes cannot loop forever", async () => {
   client.channel("old");
   client.close();
   await client.closed;

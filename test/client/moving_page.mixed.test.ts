@@ -136,8 +136,8 @@ describe.skipIf(withoutBrowser)("a page with the SDK", () => {
   test(
     "a page with the SDK keeps messages while it is offline, and sends them when it is online again",
     async () => {
-      // The page connects to this machine under another host name, because connections to localhost stay open
-      // when the browser is offline.
+      // The page reaches this machine as `elsewhere.test`, because connections to localhost stay open when
+      // the browser is offline.
       const opened = await open(farListener.port, "traveller", "elsewhere.test");
       await talk(opened, "traveller", "far");
       await opened.page.context().setOffline(true);

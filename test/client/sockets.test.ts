@@ -37,7 +37,7 @@ describe("a client with a real socket", () => {
     expect(heard).toEqual(["grüße 🚢", pattern(100_000), "", new Uint8Array(0)]);
   });
 
-  test("a client receives messages that were sent together with the hello", async () => {
+  test("a client receives the messages that the node sends right after its `hello` frame", async () => {
     await using client = await connect(node.urlOf("/greeting"));
     const heard: (string | Bytes)[] = [];
     client.on("message", (data) => void heard.push(data));
@@ -77,7 +77,7 @@ describe("a client with a real socket", () => {
     expect(node.latest.aheadBytesMax).toBeLessThan(1_048_577);
   });
 
-  test("a client makes the sender of a stream wait while the application does not read, and tells the sender when the stream is cancelled", async () => {
+  test("a client that does not read a stream blocks the sender until the stream is cancelled", async () => {
     await using client = await connect(node.urlOf());
     const streams: IncomingStream[] = [];
     client.on("stream", (stream) => void streams.push(stream));

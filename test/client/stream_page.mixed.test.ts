@@ -67,25 +67,29 @@ describe.skipIf(withoutBrowser)("a page in a browser", () => {
       await page.context().close();
     }, PATIENCE_MS);
 
-    test("closing a page ends its stream and cancels the source of the stream", async () => {
-      const { page } = await browser.open(url);
-      await page.waitForFunction("document.querySelector('#id').textContent !== '…'");
-      const id = await page.locator("#id").textContent() ?? "";
-      await until("the far node knows the page", () => far.getConnectionNodeId(id) === "page");
-      let pulled = 0;
-      let cancelled: unknown;
-      const endless = new ReadableStream({
-        pull(controller) {
-          pulled++;
-          controller.enqueue(new Uint8Array(PIECE_BYTES));
-        },
-        cancel: (reason) => void (cancelled = reason),
-      });
-      const streaming = far.deliverStream(id, endless);
-      await until("the stream has begun", () => pulled > 20);
-      await page.context().close();
-      expect(await streaming).toMatchObject({ outcome: "closed" });
-      await until("the source was cancelled", () => String(cancelled).includes("closed"));
-    }, PATIENCE_MS);
+    test(
+      "the source of a stream is cancelled when the browser page that receives the stream closes",
+      async () => {
+        const { page } = await browser.open(url);
+        await page.waitForFunction("document.querySelector('#id').textContent !== '…'");
+        const id = await page.locator("#id").textContent() ?? "";
+        await until("the far node knows the page", () => far.getConnectionNodeId(id) === "page");
+        let pulled = 0;
+        let cancelled: unknown;
+        const endless = new ReadableStream({
+          pull(controller) {
+            pulled++;
+            controller.enqueue(new Uint8Array(PIECE_BYTES));
+          },
+          cancel: (reason) => void (cancelled = reason),
+        });
+        const streaming = far.deliverStream(id, endless);
+        await until("the stream has begun", () => pulled > 20);
+        await page.context().close();
+        expect(await streaming).toMatchObject({ outcome: "closed" });
+        await until("the source was cancelled", () => String(cancelled).includes("closed"));
+      },
+      PATIENCE_MS,
+    );
   });
 });

@@ -166,7 +166,7 @@ describe("streams that fail", () => {
     },
   );
 
-  test("a stream fails for its reader when the connection closes, with the close code in the error", async () => {
+  test("when the connection closes, reading a stream fails with an error that contains the close code", async () => {
     const { client, socket, stream } = await streaming();
     socket.data(1, pattern(10));
     const reader = stream.readable.getReader();
@@ -231,7 +231,7 @@ describe("streams that are cancelled", () => {
     client.close();
   });
 
-  test("a stream is cancelled at the node when the target of a pipe fails", async () => {
+  test("a client tells the node to cancel a stream when the destination of pipeTo() fails", async () => {
     const { client, socket, stream } = await streaming();
     socket.data(1, pattern(10));
     const target = new WritableStream({ write: () => Promise.reject(new Error("disk full")) });
@@ -241,7 +241,7 @@ describe("streams that are cancelled", () => {
     client.close();
   });
 
-  test("a stream is cancelled by the client itself if there is no listener for streams", async () => {
+  test("a client without a `stream` listener cancels incoming streams", async () => {
     const node = new FakeNode((socket) => {
       welcome(socket);
       socket.begin(1);

@@ -106,7 +106,7 @@ describe("a connectionId that several clients use", () => {
     }
   });
 
-  test("messages reach a client at its new node as soon as it has moved, even if its old socket closes later", async () => {
+  test("messages reach a client at its new node even if the old node unregisters the old socket after the move", async () => {
     const sim = await threeNodes(9);
     const [a, b, c] = sim.nodes as [typeof sim.nodes[0], typeof sim.nodes[0], typeof sim.nodes[0]];
     const before = a.connect("alice");

@@ -104,7 +104,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("shutdown notices that clients have moved even if they get new ids, because it also counts the connections of the other nodes", async () => {
+  test("shutdown() counts clients as moved even if they reconnect with new ids", async () => {
     const { sim, crowd, nodes: [a] } = await three(63);
     for (let index = 0; index < 500; index++) crowd.connect(a, `nameless-${index}`, false);
     expect(await leave(sim, a)).toMatchObject({ moved: 500, timedOut: 0 });
@@ -124,7 +124,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("shutdown moves clients in smaller and smaller batches if they arrive slowly at their new nodes", async () => {
+  test("shutdown reduces its batch size when clients are slow to reconnect to other nodes", async () => {
     const { sim, crowd, nodes: [a] } = await three(64, () => 3_000);
     for (let index = 0; index < 2_500; index++) crowd.connect(a, `client-${index}`);
     const { batches, moved } = await leave(sim, a);
@@ -228,8 +228,8 @@ describe("a leaving node", () => {
     for (const id of ids) await sim.node(id, { ...options(id), publicUrl: `ws://${id}.test:80` });
     const [a] = sim.nodes as [SimClusterNode];
     await sim.clock.runUntil(() => sim.nodes.every(({ cluster }) => cluster.leaderId !== null), 20_000);
-    // A node that reaches no majority keeps trying to leave the Raft cluster until the deadline of its
-    // shutdown.
+    // The partition prolongs the shutdown: without a quorum, the node keeps trying to leave the Raft cluster
+    // until the shutdown deadline.
     sim.hub.partition([["a", "b"], ["c"], ["d"]]);
     await sim.clock.runUntil(
       () => a.cluster.connectionCounts["c"] === 0 && a.cluster.leaderId === null,
@@ -431,7 +431,7 @@ describe("a node that is drained", () => {
     await sim.stop();
   });
 
-  test("undrain() during a drain keeps the remaining clients, and shutdown() during a drain waits no longer than its own deadline", async () => {
+  test("a running drain can be cancelled by undrain(), or cut short by the deadline of shutdown()", async () => {
     const { sim, crowd, nodes: [a] } = await three(81, () => 1e9);
     for (let index = 0; index < 1_500; index++) crowd.connect(a, `client-${index}`);
     const first = a.cluster.drain();
@@ -479,7 +479,7 @@ describe("a node with the option rebalance", () => {
 });
 
 describe("streams to clients of a leaving node", () => {
-  test("streams to clients of a leaving node finish before the clients are moved", async () => {
+  test("a leaving node lets a client's streams finish before it moves the client", async () => {
     const { sim, crowd, nodes: [a, b] } = await three(74);
     const slow = crowd.connect(a, "slow");
     slow.bytesPerMs = 100;
@@ -504,8 +504,8 @@ describe("streams to clients of a leaving node", () => {
     const slow = crowd.connect(a, "slow");
     slow.bytesPerMs = 100;
     const deaf = a.connectSdk("deaf");
-    // Shutdown waits until 90% of a batch have moved. These 20 clients make up that share, so `deaf`, which
-    // ignores the redirect, does not delay the batch.
+    // Shutdown redirects clients in batches, and continues once 90% of a batch have moved. These 20 clients
+    // are over 90% of the batch, so shutdown does not wait for `deaf`, which ignores the redirect.
     for (let index = 0; index < 20; index++) crowd.connect(a, `quick-${index}`);
     await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("slow") === "a", 5_000);
     const readable = new ReadableStream({

@@ -42,7 +42,7 @@ describe("a guest", () => {
     for (const listener of listeners) await listener.close();
   });
 
-  test("a guest reaches the clients of every node as soon as it has started, even if its option `nodes` names only one node", async () => {
+  test("a newly started guest reaches clients on all nodes, even if it is configured with only one node's address", async () => {
     const passer = guest("guest-1");
     await passer.start();
     expect(await passer.deliver(["alice"], "hello")).toEqual(new Map([["alice", "delivered"]]));
@@ -65,7 +65,7 @@ describe("a guest", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "carol" }]);
   });
 
-  test("a guest gets no clients from other nodes, and takes no part in Raft", async () => {
+  test("a guest node hosts no clients and is not a Raft member", async () => {
     const passer = guest("guest-2");
     await passer.start();
     const [a] = clusters as [ServableCluster];
@@ -81,7 +81,7 @@ describe("a guest", () => {
   });
 });
 
-test("createCluster() rejects a guest that is given no node address", () => {
+test("createCluster() throws if `guest` is set without `nodes`", () => {
   expect(() => createCluster({ nodeId: "guest", guest: true })).toThrow("nodes must name at least one node");
 });
 

@@ -29,40 +29,40 @@ function node() {
       return connection;
     },
     disconnect: (connection: LocalConnection) => void connections.delete(connection.handle),
-    /** Returns the ids of the connections that the next call of the health check reports as stale. */
+    /** Runs the health check once. Returns the ids of the stale connections that it found. */
     stale: () => [...health.stale(undefined)].map(({ connection }) => connection.connectionId),
   };
 }
 
 describe("ConnectionHealth", () => {
-  test("the health check finds nothing while all sockets are open", () => {
+  test("the health check reports no stale connections while all sockets are open", () => {
     const { connect, stale } = node();
     connect("a");
     connect("b");
     expect([stale(), stale()]).toEqual([[], []]);
   });
 
-  test("the health check reports a provider's connection as stale if the provider no longer has it", () => {
+  test("the health check reports a connection as stale if its provider no longer knows the connection", () => {
     const { connect, stale } = node();
     connect("a");
     connect("b", true);
     expect(stale()).toEqual(["b"]);
   });
 
-  test("the health check reports a closing connection only if the connection is still closing in the next pass", () => {
+  test("the health check reports a closing connection only after finding it closing twice in a row", () => {
     const { connect, stale } = node();
     connect("alice").outbox.close(1000, "");
     expect(stale()).toEqual([]);
     expect(stale()).toEqual(["alice"]);
   });
 
-  test("the health check reports a closed socket in the first pass", () => {
+  test("the health check reports a closed socket the first time it examines the socket", () => {
     const { connect, stale } = node();
     connect("alice").outbox.closed();
     expect(stale()).toEqual(["alice"]);
   });
 
-  test("the health check examines 40,000 connections in several calls and skips none", () => {
+  test("the health check splits 40,000 connections into batches without skipping a connection", () => {
     const { connect, stale } = node();
     for (let count = 0; count < 40_000; count++) {
       const { outbox } = connect(`connection-${count}`);
@@ -71,7 +71,7 @@ describe("ConnectionHealth", () => {
     expect([stale(), stale(), stale()]).toEqual([["connection-3"], ["connection-20003"], []]);
   });
 
-  test("the health check continues its pass when connections open and close between its calls", () => {
+  test("a health check scan that spans several calls handles connections that open or close between the calls", () => {
     const { connect, disconnect, stale } = node();
     const connections = Array.from({ length: 20_000 }, (_, index) => connect(`connection-${index}`));
     expect(stale()).toEqual([]);

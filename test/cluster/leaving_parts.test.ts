@@ -1,5 +1,6 @@
 /**
- * The pure functions of a shutdown: batch sizes, the distribution of clients over nodes, and close reasons.
+ * Tests the pure functions that a shutdown uses to size batches, distribute clients over nodes and build
+ * close reasons.
  */
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
@@ -33,13 +34,13 @@ describe("nextBatchSize", () => {
     expect(sizes).toEqual([1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
   });
 
-  test("the batch size keeps halving, down to 100, while clients arrive slowly", () => {
+  test("the batch size keeps halving, down to 100, while clients are slow to reconnect to other nodes", () => {
     const sizes = [1_000];
     for (let batch = 0; batch < 5; batch++) sizes.push(nextBatchSize(sizes.at(-1) as number, 2_000));
     expect(sizes).toEqual([1_000, 500, 250, 125, 100, 100]);
   });
 
-  test("the batch size stays the same when clients arrive neither fast nor slowly", () => {
+  test("a drain keeps its batch size if the previous batch of clients took a moderate time to reconnect", () => {
     expect(nextBatchSize(1_000, 1_000)).toBe(1_000);
   });
 });

@@ -66,7 +66,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("messages from a new node wait until the node knows the connections of the other nodes", async () => {
+  test("a new node delays its outgoing messages until it knows which clients are connected to its peers", async () => {
     const sim = new SimCluster(8, { faults: { latencyMs: 50 } });
     const a = await sim.node("a");
     await sim.clock.runUntil(() => a.cluster.ready, 10);
@@ -84,7 +84,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("an event and a debug line say why a message was not delivered, and which node has the connection", async () => {
+  test("the `undelivered` event and the debug log report a failed message's outcome and target node", async () => {
     const sim = new SimCluster(9);
     const lines: unknown[] = [];
     const debug = (message: string, fields?: unknown): void => {
@@ -110,7 +110,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("a broadcast reaches the clients of all nodes, or of the node in the option `nodeId`, and sends one frame to each node", async () => {
+  test("a broadcast reaches the clients of all nodes, unless `nodeId` limits it to one node", async () => {
     const sim = new SimCluster(10);
     const [a, b, c] = [await sim.node("a"), await sim.node("b"), await sim.node("c")];
     await sim.whole();
@@ -172,7 +172,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("a node measures latency and quality of peers, and recommends the node with the fewest connections", async () => {
+  test("a node reports the latency and link quality of its peers, and which node has the fewest connections", async () => {
     const sim = new SimCluster(4, { features: ["lossless"], faults: { latencyMs: 10 } });
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     await sim.whole();
@@ -222,7 +222,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("replies to an SDK client wait while its queue is full. The client then gets an error in place of each long reply", async () => {
+  test("when an SDK client's queue is full, a short reply is delayed and a long reply is replaced with an error", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000 });
     const sdk = node.connectSdk("alice", 0);
@@ -247,7 +247,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("during a shutdown, a slow SDK client gets a reply to every request, but long replies become errors once its queue is full", async () => {
+  test("during a shutdown, a node replaces long replies with errors once a slow SDK client's queue is full", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a");
     const sink = Object.assign(new FakeSink(node.clock, 1_000), { envelope: encodeMessage });
@@ -268,7 +268,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("SDK clients of any node acknowledge messages and reply to requests, and other clients do not", async () => {
+  test("SDK clients on any node acknowledge messages and reply to requests, unlike plain clients", async () => {
     const sim = new SimCluster(8);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     await sim.whole();
@@ -320,7 +320,7 @@ describe("a node of the cluster", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("calls before start() are rejected, and a client that connects too early is reported in the log", async () => {
+  test("a node refuses calls and clients before start() is called", async () => {
     const warnings: string[] = [];
     const logger = { ...silentLogger, warn: (message: string) => void warnings.push(message) };
     const cluster = createCluster({ nodeId: "a", logger });
@@ -339,7 +339,7 @@ describe("a node of the cluster", () => {
     ]);
   });
 
-  test("a node that failed to start is shut down and has no timers left", async () => {
+  test("after a failed start(), a node is not running and has no timers left", async () => {
     const sim = new SimCluster(7);
     const transport = sim.hub.transport("a", sim.clock);
     transport.start = () => Promise.reject(new Error("no such broker"));

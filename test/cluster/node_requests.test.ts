@@ -58,7 +58,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("requestNodes() on a new node sends the original bytes to all nodes, even if the caller changes them afterwards", async () => {
+  test("the caller of requestNodes() may overwrite its buffer at once, even if its node has only just started", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b, c]) cluster.onNodeRequest("echo", (data) => data);
     const d = await sim.node("d");
@@ -97,7 +97,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("after a node has answered `unsupported`, it gets no more requests for that topic until it adds a handler", async () => {
+  test("requests for a topic are not sent to a node that has answered `unsupported`, until that node adds a handler", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b]) cluster.onNodeRequest("load", () => "1");
     let sentToC = 0;
@@ -123,7 +123,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("a request rejects when its node is unknown, fails, or takes too long", async () => {
+  test("requestNode() rejects if the target node is unknown, goes down, or does not answer in time", async () => {
     const { sim, a, b } = await three();
     b.cluster.onNodeRequest("never", () => new Promise(() => {}));
     expect(await codeOf(sim.settle(a.cluster.requestNode("nobody", "never", "")))).toBe("node-lost");
@@ -209,7 +209,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("requestNode() asks a connected node at once", async () => {
+  test("requestNode() reaches a connected peer while the calling node is still joining the cluster", async () => {
     const { sim, a, cluster } = await joining();
     a.cluster.onNodeRequest("echo", (data) => data);
     await sim.clock.advance(1_000);
@@ -233,7 +233,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("the time that a new node spends waiting for its peers counts towards timeoutMs", async () => {
+  test("the timeoutMs of requestNodes() includes the time that a new node spends waiting for its peers", async () => {
     const { sim, a, cluster } = await joining();
     a.cluster.onNodeRequest("never", () => new Promise(() => {}));
     const start = sim.clock.now();
@@ -242,7 +242,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("broadcasts with and without timeoutMs arrive in order after a new node has waited 5 s for a silent peer", async () => {
+  test("broadcasts that wait for their node to finish joining arrive in order, even if only one of them has timeoutMs", async () => {
     const { sim, a, cluster } = await joining();
     const sink = a.connect("alice");
     await sim.settle(Promise.all([cluster.broadcast("1", { timeoutMs: 6_000 }), cluster.broadcast("2")]));

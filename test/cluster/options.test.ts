@@ -117,7 +117,7 @@ describe("cluster options", () => {
     },
   );
 
-  test("createCluster() rejects an unknown option, and errors never contain secrets", () => {
+  test("an error about an unknown or invalid option never contains a secret", () => {
     const unknown: Record<string, unknown> = { nodeId: "a", peerTimeOutMs: 1 };
     expect(thrownBy(() => resolveOptions(unknown as unknown as ClusterOptions)).message).toContain(
       "peerTimeOutMs",
@@ -137,7 +137,7 @@ describe("cluster options", () => {
     );
   });
 
-  test("createCluster() rejects a peerTimeoutMs below 3 * pingIntervalMs, and rejects disabled encryption unless the option `dev` is set", () => {
+  test("createCluster() rejects unsafe values of peerTimeoutMs and `seal`", () => {
     const tight = thrownBy(() =>
       resolveOptions({ nodeId: "a", pingIntervalMs: 1_000, peerTimeoutMs: 2_000 })
     );

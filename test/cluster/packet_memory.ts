@@ -28,7 +28,7 @@ for (const [name, sendShort] of Object.entries(ways)) {
   const before = await bufferBytes();
   for (let index = 0; index < MESSAGES; index++) {
     sendShort(index).catch(() => {});
-    // This message travels in the same packet.
+    // The long message travels in the same packet as the short one.
     await sim.settle<unknown>(
       name === "publication" ? busy.publish(long) : a.cluster.routeMessage("fast", long),
     );

@@ -87,7 +87,7 @@ describe("registering a connection", () => {
     },
   );
 
-  test("registerConnection() rejects an invalid id, and any id, endpoint or tag that is ten megabytes long", async () => {
+  test("registerConnection() rejects invalid or oversized arguments", async () => {
     const sim = new SimCluster(4);
     const a = await sim.node("a");
     for (const id of [...BAD_NAMES, ...HUGE_NAMES]) {

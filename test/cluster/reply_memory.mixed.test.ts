@@ -10,7 +10,8 @@ function startWithGc(file: string): ReturnType<typeof startChild> {
 test("a node frees the long replies that it cannot send to a client that never reads", async () => {
   await using child = startWithGc("reply_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
-  // About a third of the 100 replies stay in memory, because the outbox lets a burst exceed its queue limit.
+  // All 100 replies are sent in one turn of the event loop. The outbox accepts up to `BURST_BYTES_MAX` bytes
+  // of such a burst, so about a third of the replies stay in memory.
   expect(Number(kept)).toBeLessThan(50);
 }, 30_000);
 
@@ -21,7 +22,7 @@ test("the reply cache stays within 32 MiB if all requests arrive before the firs
 }, 30_000);
 
 test(
-  "a short message for a client that never reads does not keep its node-to-node packet in memory",
+  "a node that queues a short message for a stalled client frees the packet in which the message arrived",
   async () => {
     await using child = startWithGc("packet_memory.ts");
     const [line] = await child.waitFor(/\{"publication".*\}/);

@@ -1,4 +1,7 @@
-/** Prints how many bytes each short message keeps in memory in the buffer of a real socket. Needs `gc()`. */
+/**
+ * Prints the memory cost, in bytes, of a short message that waits in a real socket's send buffer. Needs
+ * `gc()`.
+ */
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import process from "node:process";
@@ -18,14 +21,17 @@ const MESSAGES = 100;
 const fixture = await AdapterFixture.start();
 const fast = await fixture.standard("/");
 
-/** Returns a socket of the library's own server whose client does not read. */
+/** Connects a client that never reads to the library's own server. Returns the server-side socket. */
 async function stalled(): Promise<Socket> {
   const { client, served } = await fixture.raw("/");
   client.pause();
   return served.socket;
 }
 
-/** Like `stalled`, for a socket that the application has accepted with the ws package. */
+/**
+ * Connects a client that does not read, and returns the server's end. Accepts the socket with the ws package,
+ * as an application would.
+ */
 async function accepted(): Promise<ConnectionSink> {
   const cluster = new FakeCluster();
   const server = new WebSocketServer({ port: 0, host: "127.0.0.1" });
@@ -36,7 +42,10 @@ async function accepted(): Promise<ConnectionSink> {
   return cluster.connections.get("slow")?.sink as ConnectionSink;
 }
 
-/** Fills the kernel's buffer with messages of `fillBytes` bytes, and then measures short messages. */
+/**
+ * Returns how many bytes of memory a short message takes while it is queued in `socket`. To make messages
+ * queue up, first fills the kernel's buffer with messages of `fillBytes` bytes.
+ */
 async function measure(
   socket: Socket | ConnectionSink,
   fillBytes: number,
@@ -57,7 +66,8 @@ async function measure(
 }
 
 console.log(JSON.stringify({
-  // The texts for the fast client use up the rest of Node's buffer pool.
+  // After each short message, these strings are sent to the fast client to use up Node's buffer pool. The
+  // next short message then cannot share a pooled buffer with the previous one.
   pooled: await measure(await stalled(), 200_000, [..."0123456789"].map((digit) => digit.repeat(4_000))),
   behindLongMessage: await measure(await stalled(), 1_000_000),
   accepted: await measure(await accepted(), 200_000),

@@ -42,7 +42,7 @@ describe("an outbox", () => {
     expect(fixture.sink.received.length).toBe(20);
   });
 
-  test("an outbox accepts a message of any length until the queue is full, and even empty messages take up space in the queue", async () => {
+  test("an outbox accepts messages, whether long or empty, only until its queue is full", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "drop" });
     await fixture.sendInTurns("a short one", "x".repeat(5_000), "x".repeat(950), "x");
     expect(fixture.outcomes).toEqual([undefined, undefined, undefined, "backpressure"]);
@@ -79,7 +79,7 @@ describe("an outbox", () => {
     expect(fixture.counters.queuedBytes).toBe(0);
   });
 
-  test("an outbox calls the `whenWritable` listeners without waiting for a drain event if the queue is at most half full after send()", async () => {
+  test("send() itself calls the `whenWritable` listeners if the queue is at most half full afterwards", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "wait" });
     await fixture.sendInTurns("x".repeat(700));
     let told = 0;
@@ -152,7 +152,7 @@ describe("an outbox", () => {
     expect(fixture.sink.closedWith).toEqual({ code: 4000, reason: "enough" });
   });
 
-  test("retire() ends queued messages with the outcome `closed`, but not those in the socket's buffer", async () => {
+  test("retire() fails queued messages with `closed`, while messages already in the socket's buffer are delivered", async () => {
     const fixture = new Fixture(10, { sinkBytesMax: 10 });
     for (let index = 0; index < 3; index++) fixture.send("x".repeat(10));
     fixture.outbox.retire();
@@ -186,7 +186,7 @@ describe("a whenClosed listener", () => {
     expect(told).toEqual(["open: false", "second", "late", "at once"]);
   });
 
-  test("whenClosed calls its listener when a slow client is closed, but not when messages are dropped", async () => {
+  test("whenClosed calls its listener when the outbox disconnects a slow client, but not when the outbox only drops messages", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 100, slowConsumer: "drop" });
     let told = 0;
     fixture.outbox.whenClosed(() => told++);
@@ -257,7 +257,7 @@ describe("the outcomes of messages", () => {
 });
 
 describe("a replaced connection", () => {
-  test("a replaced connection loses its queued messages, but not those in the socket's buffer", async () => {
+  test("replacing a connection drops the messages in the outbox's queue, but not those in the socket's buffer", async () => {
     const clock = new SimClock();
     const outboxes = new Outboxes(clock, { sinkBytesMax: 10 });
     const sink = new FakeSink(clock, 10);

@@ -39,8 +39,8 @@ describe("a client that reads too slowly", () => {
     fixture.outbox.whenWritable(() => queuedThen.push(fixture.outbox.queuedBytes));
     fixture.sink.bytesPerMs = 50;
     await fixture.clock.advance(20);
-    // Each queued message counts as its 200 bytes plus 64. Two messages therefore take more than half of the
-    // limit, and the listener is called only when one of them has left the queue.
+    // The listener is called when the queue is at most half full. A message counts as 200 bytes plus 64 bytes
+    // of overhead, so only one message fits into half of the queue.
     expect(queuedThen).toEqual([200]);
   });
 });
@@ -73,7 +73,7 @@ describe("a message longer than the whole queue", () => {
     expect(fixture.outcomes[5]).toBe("backpressure");
   });
 
-  test("a client counts as too slow while two messages are waiting for it, each longer than the queue's limit", async () => {
+  test("an outbox refuses new messages while it holds two messages that each exceed outboxBytesMax", async () => {
     const fixture = new Fixture(0, { ...options, slowConsumer: "drop" });
     await fixture.sendInTurns("x".repeat(5_000), "x".repeat(5_000), "too much");
     fixture.sink.bytesPerMs = 1_000;
@@ -105,7 +105,7 @@ describe("a burst of messages in one turn", () => {
     },
   );
 
-  test("a message exactly as long as the queue's limit does not mark the client as too slow: the next message is accepted", async () => {
+  test("a message that exactly fills the queue does not mark the client as too slow", async () => {
     const fixture = new Fixture(0, options);
     await fixture.sendInTurns("x".repeat(1_000), "behind it");
     expect(fixture.outcomes).toEqual([undefined, undefined]);
@@ -128,7 +128,7 @@ describe("a message that the queue does not limit", () => {
     expect(fixture.sink.closedWith).toBe(undefined);
   });
 
-  test("a full queue accepts messages that are exempt from its limit, and does not count them", async () => {
+  test("a message that is exempt from outboxBytesMax takes up none of that limit and is accepted by a full queue", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "drop" });
     const send = (bytes: number): void =>
       fixture.outbox.send(

@@ -8,8 +8,8 @@ import type { FakeSession } from "../support/fake_links.ts";
 import { agree, DETAILS, type Node, type World, world } from "./nodes.ts";
 
 /**
- * Returns connected nodes. The first node announces its connections only after the test calls `letGo()`.
- * Until then it only answers its peers' queries about them.
+ * Returns connected nodes. Node a does not announce its connections until the test calls `letGo()`. Before
+ * that, a peer can find these connections only by querying node a.
  */
 async function withLateAnnouncements(): Promise<{ it: World; a: Node; b: Node; letGo: () => void }> {
   const it = world([0, 0, 0]);
@@ -42,7 +42,7 @@ function outcome<Value>(promise: Promise<Value>): { value?: Value; code?: string
 }
 
 describe("unknown connections", () => {
-  test("resolve() asks the peers about an unknown connection, and after the owner's answer lookup() finds the connection too", async () => {
+  test("resolve() asks the peers about an unknown connection and stores the answer for lookup()", async () => {
     const { it, a, b, letGo } = await withLateAnnouncements();
     const { handle } = a.register("x");
     await it.clock.advance(5);
@@ -88,7 +88,7 @@ describe("unknown connections", () => {
     expect(found.value?.nodeId).toBe("c");
   });
 
-  test("if a node has found a connection by asking its peers, it forgets the connection when the owner removes it", async () => {
+  test("a connection that resolve() has found on a peer is forgotten when that peer unregisters it", async () => {
     const { it, a, b, letGo } = await withLateAnnouncements();
     a.register("x");
     const found = outcome(b.directory.resolve("x"));

@@ -23,7 +23,7 @@ export interface Node {
   readonly nodeId: string;
   readonly links: FakeLinks;
   readonly directory: Directory;
-  /** The connections whose ids other nodes have taken over, as reported to `onLost()`. */
+  /** The connections reported to `onLost()`: another node has taken over their ids. */
   readonly lost: LocalConnection[];
   /** Registers a connection with a new fake socket. */
   register(connectionId: string, details?: ConnectionDetails): LocalConnection;

@@ -138,7 +138,7 @@ describe("several nodes that claim one id", () => {
     expect(a.directory.lookup("x")?.nodeId).toBe("b");
   });
 
-  test("a client's new node becomes the owner even if the old node's clock is two days ahead, and the timestamps of other ids are unaffected", async () => {
+  test("a client's new node becomes the owner even if the old node's clock is two days ahead", async () => {
     const it = world([172_800_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -154,7 +154,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("register() loses an id that a peer has claimed with the maximum timestamp, and onLost() fires only after register() has returned", async () => {
+  test("onLost() fires only after register() has returned, even if a peer's claim to the id wins immediately", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();

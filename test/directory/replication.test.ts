@@ -7,7 +7,7 @@ import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import type { FakeSession } from "../support/fake_links.ts";
 import { agree, type Node, type World, world } from "./nodes.ts";
 
-/** Returns the session in which `from` sends to `to`. */
+/** Returns the sender's (`from`) end of its session with the receiver (`to`). */
 function way(from: Node, to: Node): FakeSession {
   return from.links.session(to.nodeId) as FakeSession;
 }
@@ -166,7 +166,7 @@ describe("falling behind", () => {
 });
 
 describe("repairing wrong routes", () => {
-  test("a lost change is noticed when the next change arrives, and is repaired by one snapshot", async () => {
+  test("a node detects a lost change when the next change arrives, and catches up with one snapshot", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -216,7 +216,7 @@ describe("repairing wrong routes", () => {
     expect(a.directory.stats().snapshotsSent).toBe(3);
   });
 
-  test("a node requests snapshots less and less often if the owner's digest never matches the routes that the node knows", async () => {
+  test("a node backs off its snapshot requests if its copy of a peer's routes never matches the peer's digest", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -237,7 +237,7 @@ describe("repairing wrong routes", () => {
     expect(b.directory.countOf("a")).toBe(10);
   });
 
-  test("frequent changes cause no unnecessary repairs", async () => {
+  test("frequent changes do not make a node request a snapshot", async () => {
     const it = world([0, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     const random = seededRandom(9);

@@ -32,7 +32,10 @@ import { TcpProxy } from "../support/tcp_proxy.ts";
 import { until as poll, within } from "../support/until.ts";
 import { answer, WORDS } from "../support/words.ts";
 
-/** Time limit of `until()`. It is shorter than the default `heartbeatTimeoutMs` of 25 s. */
+/**
+ * Time limit of `until()`. It is below the default `heartbeatTimeoutMs` (25 s), so the heartbeat check fails
+ * if the SDK ignores a shorter setting.
+ */
 const PATIENCE_MS = 15_000;
 const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> =>
   poll(what, condition, PATIENCE_MS);
@@ -496,6 +499,6 @@ for (const { title, run } of checks) {
     console.log(`failed: ${title}\n`, thrown);
   }
 }
-// Exit explicitly. Otherwise, servers that the checks have not closed would keep this process alive. On Deno
-// and Node, dead connections would do so, too.
+// Exit explicitly, because servers that the checks left open would keep this process alive. On Deno and Node,
+// dead connections would also keep it alive.
 process.exit();

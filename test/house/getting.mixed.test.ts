@@ -1,4 +1,6 @@
-/** The npm package in an empty project, and the examples in the documentation, as a user would try them. */
+/**
+ * Tests what a new user does: installs the npm package in an empty project and tries the documented examples.
+ */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
@@ -399,7 +401,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
       }, PAGE_TIMEOUT_MS);
 
       test(
-        "a page replaces a dead connection after heartbeatTimeoutMs, and sends messages from onConnect before queued messages",
+        "when a page reconnects after a heartbeat timeout, messages sent in onConnect arrive before queued messages",
         async () => {
           await using opened = await connected(
             `{ heartbeatTimeoutMs: 1_000, onConnect: ({ send }) => send("join") }`,

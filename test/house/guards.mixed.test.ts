@@ -46,9 +46,9 @@ async function resultsOf(testFile: string, names: readonly string[]): Promise<Re
 }
 
 describe("when all guards are present", () => {
-  // `npm test` already runs the guards' tests on the original sources. Running one of them here is enough to
-  // show that the copy of the sources works. A test file that cannot be loaded in the copy gives "not run",
-  // so it is never mistaken for a test that detected a missing guard.
+  // A control: the tests must pass in the unmodified copy of the sources. One test is enough for `npm test`,
+  // which runs them all on the original sources anyway. A broken copy cannot fake a detection below: a test
+  // file that does not load has the result "not run" rather than "fail".
   const controls = full ? GUARDS : GUARDS.slice(0, 1);
   for (const [testFile, guards] of Map.groupBy(controls, ({ testFile }) => testFile)) {
     test(`the tests in ${testFile} pass`, async () => {

@@ -4,7 +4,7 @@ export interface Guard {
   /** What goes wrong without the guard. */
   readonly harm: string;
   readonly file: string;
-  /** The code of the guard. It must occur exactly once in the file, on one line. */
+  /** The source text of the check. This text must be on a single line and occur exactly once in `file`. */
   readonly guard: string;
   /** The code that replaces `guard` to disable it. */
   readonly instead: string;
@@ -64,7 +64,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (limit.allows(this.#node.clock.now())) return true;",
     instead: "if (limit.allows(this.#node.clock.now()) || limit !== undefined) return true;",
     testFile: "test/link/outsider.test.ts",
-    testName: "an outsider can make a node decrypt packets and answer hellos only up to a limit",
+    testName: "a node limits how many packets it decrypts and how many hellos it answers for an outsider",
   },
   {
     harm: "an attacker's flood on one path keeps other nodes from connecting",
@@ -89,7 +89,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (this.#earlyBytes > this.windowBytes + FRAGMENT_BYTES_MAX) {",
     instead: "if (this.#earlyBytes === Infinity) {",
     testFile: "test/link/recovery.test.ts",
-    testName: "a lane refuses oversized frames, and out-of-order fragments that exceed its window",
+    testName: "a lane refuses fragments that exceed its receive window or its maximum frame size",
   },
   {
     harm: "unauthenticated sockets accumulate without limit",
@@ -115,7 +115,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "if (times === Infinity && isFull) return false;",
     testFile: "test/transports/brokers/transport.test.ts",
     testName:
-      "a broker transport answers a repeated request for its introduction only a few times a second, even if an outsider replays the request",
+      "a broker transport rate-limits its answers when an attacker replays a request for its introduction",
   },
   {
     harm: "a client's unhandled messages accumulate without limit",
@@ -186,7 +186,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/stream/limits.test.ts",
     testName:
-      "a stream to a slow client ends with the outcome `backpressure` when the node evicts it to free memory for another client's stream",
+      "a slow client's stream ends with `backpressure` when the node needs the memory for another client's stream",
   },
   {
     harm: "data for many slow clients fill the memory of a node",
@@ -237,7 +237,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: 'return acceptor.admits(protocol) ? undefined : "this node has another secret";',
     instead: "return undefined;",
     testFile: "test/server/clients.test.ts",
-    testName: "the server refuses peers with a wrong secret, and tells only the first of them the reason",
+    testName:
+      "when many peers with a wrong secret connect at once, the server tells only a few why they are refused",
   },
   {
     harm: "strangers who connect all the time keep the server so busy that no node can join",
@@ -291,7 +292,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName:
-      "authorize gets the client's identity, decides what the client may do in a channel, and is not asked again about a right that it has granted",
+      "authorize is asked about each of a client's channel actions, unless it has already allowed that action",
   },
   {
     harm: "a client that was removed from a channel goes on publishing there",
@@ -300,7 +301,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName:
-      "a client gets the event `removed` when a server removes it from a channel, and loses the rights that authorize has granted",
+      "a client that is removed from a channel loses the rights that authorize granted for that channel",
   },
   {
     harm: "a client stays in a forbidden channel by renewing its credentials again and again",
@@ -309,7 +310,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "< Infinity",
     testFile: "test/channel/rights.test.ts",
     testName:
-      "a client cannot keep a subscription by renewing its credentials faster than authorize can refuse it",
+      "a client cannot keep a forbidden subscription by renewing its credentials faster than authorize answers",
   },
   {
     harm: "a client with short-lived credentials stays in a forbidden channel while authorize is slow",
@@ -336,7 +337,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "this.#members(textOf(data))",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that floods the node with members() gets one reply per turn of the event loop, and none after it disconnects",
+      "a node answers a flood of members() calls one per turn of the event loop, until the client disconnects",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
@@ -345,7 +346,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "< Infinity",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that joins and leaves 10,000 times a second does not cause a slower member to be disconnected",
+      "a client that joins and leaves a channel 10,000 times a second does not get a slow member disconnected",
   },
   {
     harm: "one client fills the tables of all nodes with subscriptions",
@@ -384,8 +385,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (flow.inFlight > 0) {",
     instead: "if (false) {",
     testFile: "test/router/moving.test.ts",
-    testName:
-      "messages to a moving client arrive in order if the client moves to the calling node while the messages are in flight to the old node",
+    testName: "a new message does not overtake messages in flight when the client moves to the sending node",
   },
   {
     harm: "a message that may have arrived is sent again to the client's new node",
@@ -394,7 +394,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: 'for (const call of sent) this.#answered(call, "unsent");',
     testFile: "test/router/moving.test.ts",
     testName:
-      "when a node is lost, messages still queued at the calling node go to the client's new node in order",
+      "if a client's node is lost, the sender reroutes its queued messages in order to the client's new node",
   },
   {
     harm: "onMessage gets a client's next message before it has handled the previous one",
@@ -429,7 +429,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: '"backpressure"',
     testFile: "test/router/routing.test.ts",
     testName:
-      "when the deadline of a call has passed, messages to clients that read nothing end with the outcome `timeout`",
+      "a message to a client that does not read ends with the outcome `timeout` at the call's deadline",
   },
 
   // --- Requests ---
@@ -457,8 +457,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (earlier.nodeId === connection.nodeId) send(connection);",
     instead: "if (true) send(connection);",
     testFile: "test/client/client.test.ts",
-    testName:
-      "a client that reconnects to the same node repeats an unanswered request. If it reaches another node, the request rejects with `node-lost`",
+    testName: "a client repeats an unanswered request only if it reconnects to the same node",
   },
 
   // --- Streams ---
@@ -505,7 +504,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName:
-      "once add() has resolved, the subscriber gets the next publication, even from a high-latency node",
+      "once add() has resolved, the subscriber gets the next publication from another node, even over a slow link",
   },
   {
     harm: "a subscriber on a node that has just started misses publications",
@@ -513,7 +512,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (this.#context.directory.joining) await this.#context.joined();",
     instead: "",
     testFile: "test/channel/channels.test.ts",
-    testName: "a subscriber on a node that has just started gets what is published after add() has resolved",
+    testName: "once add() has resolved, the subscriber gets publications even if its node has just started",
   },
   {
     harm: "`unknown` is 0 although a node has not answered",
@@ -615,7 +614,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;",
     instead: "if (!outbox.open) continue;",
     testFile: "test/cluster/drain.test.ts",
-    testName: "streams to clients of a leaving node finish before the clients are moved",
+    testName: "a leaving node lets a client's streams finish before it moves the client",
   },
   {
     harm: "shutdown does not wait for open requests",
@@ -693,7 +692,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/raft/storage/sqlite.test.ts",
     testName:
-      "without `mustSync`, a new vote is still written to the file at once, but a new commit index waits for the next change",
+      "without `mustSync`, a new vote is written to the file at once, but a new commit index is deferred until the next write to the file",
   },
 
   // --- Socket.IO ---
@@ -703,7 +702,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "this.#batch.push([sender, namespace, encoded]);",
     instead: "this.#batch.unshift([sender, namespace, encoded]);",
     testFile: "test/socket_io/adapter.test.ts",
-    testName: "the clients of all servers get the events of one server in the order in which it emits them",
+    testName: "the events that one server emits arrive in order at the clients of all servers",
   },
   {
     harm: "the clients of a Socket.IO server get its events twice",

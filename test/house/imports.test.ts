@@ -192,10 +192,7 @@ const SURROUNDINGS: readonly { readonly file: string; readonly because: string }
   { file: "src/lib/logger.ts", because: "provides the logger that writes to the console" },
 ];
 
-/**
- * The only file that may use `Buffer`. All three server runtimes have `Buffer`, but browsers do not. The file
- * also works without it.
- */
+/** The only file that may use `Buffer`. It has a fallback for browsers, which lack `Buffer`. */
 const USES_BUFFER = "src/lib/utf8_length.ts";
 
 const CORE = filesUnder(["mod.ts", "src", "transports"], [".ts"]);
@@ -322,7 +319,7 @@ describe("the library without its runtime adapters", () => {
     expect(wrong).toEqual([]);
   });
 
-  test("the library does not use the global clock, random numbers or console, but gets them as arguments", () => {
+  test("the library does not use the global clock, Math.random or the console directly", () => {
     const others = CORE.filter((file) => !SURROUNDINGS.some((each) => each.file === file));
     const pattern =
       /(?<![.\w$])(console\b|Date\.now|new Date\(\)|Math\.random|setTimeout|setInterval|performance\.now)/;

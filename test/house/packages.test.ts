@@ -61,7 +61,8 @@ describe("packages", () => {
         .map(([, name = "", version = ""]) => ({ file, name, version }))
     );
     expect(new Set(found.map(({ name }) => name))).toEqual(new Set(Object.keys(allowed)));
-    // package.json may allow several ranges (`a || b`). Deno rejects that form, so a source names only one.
+    // package.json may allow several version ranges (`a || b`). Deno rejects that syntax in an import, so
+    // each import must use just one of the ranges.
     expect(found.filter(({ name, version }) => allowed[name]?.split(" || ").includes(version) !== true))
       .toEqual([]);
   });
@@ -70,7 +71,8 @@ describe("packages", () => {
     const source = filesUnder(["mod.ts", "src", "transports"], [".ts"]).map(textOf).join("");
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;
-    // This package needs no `try`: it is bundled only by applications that use Socket.IO, which installs it.
+    // socket.io-adapter needs no `try`. Only applications that use Socket.IO bundle this import, and
+    // Socket.IO depends on the package.
     const alwaysThere = ["socket.io-adapter"];
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {

@@ -79,7 +79,7 @@ describe("a fresh clone", () => {
   }, TEST_TIMEOUT_MS);
 
   test(
-    "examples/node.ts prints the correct command and exits with 1 when Deno lacks permissions and cannot prompt for them",
+    "examples/node.ts fails and suggests `deno run -A` when Deno cannot prompt for missing permissions",
     async () => {
       await using repository = freshClone();
       const ran = await runChild(programOf("deno"), ["run", "--quiet", "examples/node.ts", "--port", "1"], {
@@ -96,7 +96,7 @@ describe("a fresh clone", () => {
 });
 
 test(
-  "examples/node.ts asks once for network access, and for nothing else, on a machine that has only Deno",
+  "on a machine with only Deno, examples/node.ts shows a single permission prompt, for network access",
   async () => {
     await using repository = freshClone();
     const port = await freePort();

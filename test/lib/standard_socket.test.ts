@@ -85,7 +85,7 @@ describe("wrapWebSocket", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("a wrapped WebSocket closes with 4000 if the runtime rejects the code, and shortens the reason to 123 bytes", () => {
+  test("a wrapped WebSocket replaces a close code that the runtime rejects with 4000, and truncates the close reason to 123 bytes", () => {
     const client = wrapped();
     client.socket.close(1001, "ö".repeat(100));
     expect(client.ws.closes).toEqual([`4000 ${"ö".repeat(61)}`]);
@@ -142,7 +142,7 @@ describe("wrapWebSocket", () => {
     expect(lines).toEqual(["close 1006 "]);
   });
 
-  test("a wrapped WebSocket polls bufferedAmount only while bytes are buffered, at first in every turn, then less often", async () => {
+  test("a wrapped WebSocket polls bufferedAmount with backoff until the buffer is empty", async () => {
     const { clock, ws, lines, socket } = wrapped();
     socket.send(new Uint8Array(100));
     await clock.advance(1_000);

@@ -45,7 +45,7 @@ describe("handshakes", () => {
   );
 
   test(
-    "handshakes between two nodes resume the existing session after both nodes have lost their path",
+    "two nodes resume their session after both have lost the path between them",
     async () => {
       for (let seed = 1; seed <= scale(8, 2_000); seed++) {
         const random = seededRandom(seed);
@@ -111,7 +111,7 @@ describe("handshakes", () => {
     sim.hub.tap(({ from, to, packet }) => {
       if (packet[0] === PACKET.announce) return false;
       if (packet[0] !== PACKET.handshake) return true;
-      // Just after node a has answered b's hello, it receives a packet that announces node b. This packet makes
+      // Injects an `announce` packet from node b just after node a has answered b's hello. The packet makes
       // node a send a hello of its own.
       if (from === "a" && fromA++ === 0) sim.hub.inject("b", "a", Uint8Array.of(PACKET.announce));
       // Delays node b's `confirm` messages, which are the shortest handshake messages.
@@ -243,7 +243,7 @@ describe("a node that restarts in the middle of a handshake", () => {
 
 describe("two nodes with the same nodeId", () => {
   test(
-    "two nodes with the same nodeId can start at the same time: one gets a session, the other gets the error `id-in-use`",
+    "if two nodes with the same nodeId start at the same time, one gets a session and the other fails with `id-in-use`",
     async () => {
       for (let seed = 1; seed <= scale(4, 300); seed++) {
         const random = seededRandom(seed);

@@ -70,7 +70,7 @@ describe("the handshake", () => {
     await sim.stop();
   });
 
-  test("a node accepts a restarted peer after one unanswered probe to the peer's old process", async () => {
+  test("a node accepts a restarted peer once the peer's old process has failed to answer a probe", async () => {
     const sim = new SimLinks(4);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
@@ -150,7 +150,7 @@ describe("the handshake", () => {
     await sim.stop();
   });
 
-  test("a sender replaces its key after a fixed number of packets, and the receiver switches to the new key, too", async () => {
+  test("sender and receiver rotate their key after a fixed number of packets", async () => {
     const { SealedProtection } = await import("../../src/link/protection.ts");
     const [one, two] = [
       crypto.getRandomValues(new Uint8Array(32)),

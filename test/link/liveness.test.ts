@@ -34,7 +34,7 @@ describe("the detection of lost peers", () => {
     await sim.stop();
   });
 
-  test("after a long pause, a node gets new sessions and does not report its peers as timed out", async () => {
+  test("a node that resumes after a long pause reconnects to its peers without reporting them as timed out", async () => {
     const sim = new SimLinks(3);
     const [a, b, c] = [sim.node("a"), sim.node("b"), sim.node("c")];
     await sim.meet(a, b, c);
@@ -154,7 +154,7 @@ describe("the quality of a link", () => {
     return { now: quality(), later };
   }
 
-  test("latency, jitter and interruptions lower the quality of a link, and the quality recovers after interruptions", async () => {
+  test("the quality of a link reflects latency, jitter and recent interruptions", async () => {
     const near = await qualityOver({ latencyMs: 0.5 });
     const far = await qualityOver({ latencyMs: 25 });
     const jittery = await qualityOver({ latencyMs: 5, jitterMs: 60 });

@@ -64,7 +64,7 @@ describe("packets that were changed on their way", () => {
   );
 
   test(
-    "corrupted handshake messages do not disturb a session, even if they are encrypted with the right key",
+    "a session survives corrupted handshake messages that are encrypted with the right key",
     async () => {
       const seed = firstSeed(12);
       const random = seededRandom(seed);

@@ -230,7 +230,7 @@ describe("an outsider", () => {
     20_000,
   );
 
-  test("an outsider can make a node decrypt packets and answer hellos only up to a limit", async () => {
+  test("a node limits how many packets it decrypts and how many hellos it answers for an outsider", async () => {
     const sim = new SimLinks(6);
     const outsider = new Outsider(sim);
     const [a, b] = [sim.node("a"), sim.node("b")];

@@ -148,7 +148,7 @@ describe("a path that closes during a handshake", () => {
   );
 
   test(
-    "nodes never have to wait for a timeout, no matter when paths open and close during a handshake",
+    "two nodes connect without waiting for a timeout, even if paths open and close at random during the handshake",
     async () => {
       const first = firstSeed(1);
       for (let seed = first; seed < first + scale(40, 3_000); seed++) {
@@ -169,7 +169,8 @@ describe("a path that closes during a handshake", () => {
           const moved = world.clock.advance(
             random.float() < 0.5 ? randomBelow(random, 8) : random.float() * 150,
           );
-          // Waits a few turns, so that a path may close between two cryptographic operations of a handshake.
+          // Waits a random number of event loop turns, so that `close()` sometimes runs between two
+          // cryptographic operations of a handshake.
           for (let turns = randomBelow(random, 12); turns > 0; turns--) {
             await new Promise((resolve) => void setImmediate(resolve));
           }

@@ -4,7 +4,7 @@ import { FadingCount, type LinkObservation, LossMeter, scoreLink } from "../../s
 const NEAR: LinkObservation = { latencyMs: 5, variationMs: 1, loss: 0, flaps: 0, sameHost: false };
 
 describe("the score of a link", () => {
-  test("the quality of a link is higher if both nodes are on one host, and lower with delay, jitter, loss and interruptions", () => {
+  test("link quality is higher on the same host, and drops with latency, jitter, loss and interruptions", () => {
     const near = scoreLink(NEAR);
     expect(scoreLink({ ...NEAR, sameHost: true })).toBe(near + 5);
     expect(scoreLink({ ...NEAR, latencyMs: 50 })).toBeLessThan(near - 10);

@@ -220,7 +220,7 @@ describe("a lane", () => {
     },
   );
 
-  test("a lane refuses oversized frames, and out-of-order fragments that exceed its window", () => {
+  test("a lane refuses fragments that exceed its receive window or its maximum frame size", () => {
     const receiver = new LaneReceiver(10_000, 50_000, () => undefined);
     const part = { lane: 1, port: 1, total: 40_000, first: false, last: false } as const;
     let held = 0;
@@ -258,7 +258,7 @@ describe("a lane", () => {
 
 describe("received packet numbers", () => {
   test(
-    "received packet numbers are reported as new only once, and are stored as a few ordered ranges",
+    "ReceivedNumbers detects every duplicate packet number while storing at most 64 ranges",
     () => {
       fc.assert(
         fc.property(fc.array(fc.nat(400), { maxLength: 400 }), (numbers) => {

@@ -154,7 +154,7 @@ describe("a service that calls the links from a callback", () => {
 
   const stopsIn = ["up", "frame", "datagram", "writable", "down"] as const;
   test.each(stopsIn)(
-    "a service can stop the links in its callback `%s`, and then only its callback `down` is called",
+    "after a service stops the links in its `%s` callback, the service gets no more callbacks except `down`",
     async (where) => {
       for (const seal of ["always", "never"] as const) {
         const sim = new SimLinks(5, { faults: { latencyMs: 1 } });
@@ -200,7 +200,7 @@ describe("a service that calls the links from a callback", () => {
     },
   );
 
-  test("a service can stop the links in its `down` callback after the peer has restarted, and then gets no new session", async () => {
+  test("a restarted peer gets no new session if a service stops the links in its `down` callback", async () => {
     const sim = new SimLinks(8);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

@@ -44,7 +44,7 @@ describe("a session", () => {
     await sim.stop();
   });
 
-  test("a session delivers the same frames with and without encryption, and an eavesdropper can read only unencrypted frames", async () => {
+  test("an eavesdropper can read a session's frames only if encryption is off", async () => {
     for (const seal of ["always", "never"] as const) {
       const sim = new SimLinks(3);
       const [a, b] = [sim.node("a", { seal }), sim.node("b", { seal })];
@@ -83,7 +83,7 @@ describe("a session", () => {
     await sim.stop();
   });
 
-  test("a session ends on both sides when the path is cut for longer than the peer timeout, and a new session delivers no old frames", async () => {
+  test("a session ends on both sides and drops its undelivered frames when the path is cut for longer than the peer timeout", async () => {
     const sim = new SimLinks(5);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

@@ -36,7 +36,7 @@ describe("links", () => {
     }
   });
 
-  test("a node's links refuse options that no peer would accept, and use the default for an option that is undefined", () => {
+  test("a node's links refuse options that no peer would accept", () => {
     const sim = new SimLinks(1);
     expect(() => sim.node("a", { laneWindowBytes: Infinity })).toThrow(
       "laneWindowBytes must be bytes from 1",

@@ -177,7 +177,7 @@ describe("handshake packets", () => {
     }
   });
 
-  test("handshake packets never make a node crash, whatever another node with the secret sends", async () => {
+  test("a malformed handshake packet never crashes a node, even if the sender knows the secret", async () => {
     const keys = await ClusterKeys.derive("test", "only the nodes know");
     const bodies = fc.oneof(
       bytes(300),

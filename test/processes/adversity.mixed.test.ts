@@ -35,8 +35,8 @@ const DESCRIPTORS_SLACK = 8;
  */
 const TIMERS_SLACK = 6;
 /**
- * How much the heap may grow during the faults. This allows for compiled code, and for peer data that has not
- * expired yet.
+ * How much the heap may grow during the faults. Some growth is normal: the runtime compiles code, and data
+ * about peers takes time to expire.
  */
 const HEAP_BYTES_SLACK = 24 * 1_048_576;
 const RESIDENT_BYTES_MAX = 512 * 1_048_576;

@@ -97,7 +97,7 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
   }, PATIENCE_MS);
 
   test(
-    "a node disconnects clients that send too much, do not read or are replaced, and counts the disconnects by reason",
+    "a node counts the clients that it disconnects, separately for each reason",
     async () => {
       const node = await startNode(runtime, "--id", "a");
       const honest = await open(node, "/ws?id=honest");
@@ -167,7 +167,7 @@ describe.each(RUNTIMES)("a real node on %s", (runtime) => {
 
 describe.each([...share(RUNTIMES, 2, 3)])("a real node on %s", (runtime) => {
   test(
-    "a node refuses nodes with another secret, another cluster name or the nodeId of a peer, and both nodes log the reason",
+    "a node refuses a peer with a wrong secret, a wrong cluster name or a nodeId that is already in use",
     async () => {
       const node = await startNode(runtime, "--id", "a", "--secret", SECRET);
       const nodes = ["--nodes", `ws://127.0.0.1:${node.port}`];

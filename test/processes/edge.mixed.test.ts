@@ -63,7 +63,7 @@ describe("a Cloudflare Worker", () => {
     expect(await ask("/client")).toEqual({ answer: "you said hello" });
   });
 
-  test("a Cloudflare Worker uses the same node for several requests in a Durable Object", async () => {
+  test("a Cloudflare Durable Object reuses its node across requests", async () => {
     const first = await ask("/room");
     expect(first).toMatchObject({ arrived: true });
     expect(await ask("/room")).toEqual(first);

@@ -28,7 +28,7 @@ describe.each(RUNTIMES)("the process of a node on %s", (runtime) => {
         },
       );
       const total = async (): Promise<number> => (await worker.view()).connections.total;
-      // Two clients were connected above, and one by the fleet.
+      // The three clients are "reset", "silent", and the client that `Fleet.start()` connected.
       await fleet.until("two more clients are connected", async () => await total() === 3);
       connections[0]?.resetAndDestroy();
       await fleet.until("the client that reset its connection is removed", async () => await total() === 2);

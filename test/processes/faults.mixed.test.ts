@@ -16,9 +16,9 @@ const TRAFFIC_MS: number = scale(600, 5_000);
 const PATIENCE_MS: number = scale(30_000, 180_000);
 
 /**
- * Returns the order in which the nodes start. Each node dials the nodes that started before it. The victim
- * starts first, second or last, depending on its runtime. So it only accepts connections, accepts and dials,
- * or only dials.
+ * Returns the order in which the nodes start. Each node dials the nodes that started before it. The victim's
+ * position depends on its runtime, so the tests cover a victim with only inbound connections (first), with
+ * only outbound connections (last), and with both kinds (second).
  */
 function order(victim: Runtime): Runtime[] {
   const others = RUNTIMES.filter((runtime) => runtime !== victim);
@@ -47,7 +47,7 @@ async function cleared(fleet: Fleet, victim: Worker, others: readonly Worker[]):
 
 function comesBackWhenKilled(runtime: Runtime): void {
   test(
-    `when a node on ${runtime} is killed, the others remove its routes in time, and it can rejoin`,
+    `a killed node on ${runtime} can rejoin after its peers have removed its routes`,
     async () => {
       await using fleet = await Fleet.start(order(runtime), { options: OPTIONS });
       const { victim, others } = split(fleet, runtime);

@@ -1,5 +1,6 @@
 /**
- * Nodes on several runtimes, each in its own process and with one client. Records and checks their messages.
+ * Runs nodes on several runtimes. Each node has its own process and one client. The fleet records and checks
+ * the messages that the clients receive.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

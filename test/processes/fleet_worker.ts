@@ -1,4 +1,7 @@
-/** A node in its own process, its client, and the messages that both have sent and received. */
+/**
+ * Runs a node in a worker process and connects one client to it. Tracks the messages that the node sends and
+ * the client receives.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import type { ClusterView } from "../../src/cluster/contract.ts";
@@ -152,9 +155,9 @@ export class Worker {
   }
 
   /**
-   * Kills the node and calls `restart()`. Messages that were still in the operating system's buffers are
-   * lost, although they may have been reported as delivered. So `isExcused()` exempts messages from the check
-   * for losses if they were sent between shortly before the kill and shortly after the restart.
+   * Kills the node and calls `restart()`. The kill loses the messages in the operating system's buffers, even
+   * if they were reported as delivered. This method therefore records which messages were sent around the
+   * outage, and `isExcused()` allows those messages to be missing.
    */
   async killWithClient(senders: readonly Worker[], restart: () => Promise<void>): Promise<void> {
     const before = senders.map((sender) => sender.log.highest());

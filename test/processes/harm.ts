@@ -10,7 +10,7 @@ const LOOPS = 2;
 const LASTING_MS_MAX = 4_000;
 const BETWEEN_MS_MAX = 1_500;
 
-/** The probability of each process fault. The remaining probability goes to connection faults. */
+/** The probability of each process fault. If none of them is drawn, a connection fault is injected. */
 const PROCESS_HARMS = [
   ["kill", 0.06],
   ["kill while paused", 0.02],

@@ -59,7 +59,8 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
   );
 
   /**
-   * The URL of a broker. The wrong kinds of servers (`others`) answer there first, and then the real broker.
+   * A test case for one broker URL. First, each server in `others` poses as the broker at that URL. Then the
+   * real broker (`right`) takes over.
    */
   interface Place {
     /** The scheme and credentials of the URL. The host and port are added later. */
@@ -76,8 +77,8 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
         "a server that resets": () => resets,
         "a server that sends nonsense": () => nonsense,
         "an HTTP server": () => httpServer,
-        // Redis answers only after a line break, and an AMQP client never sends one. So the node gets no
-        // answer, and its attempt to connect times out after 10 s.
+        // Redis answers only after it has received a line break, and the AMQP protocol header contains none.
+        // So the node gets no answer, and its attempt to connect times out after 10 s.
         "Redis": () => forwardTo(brokers.urls.redis),
       },
       right: () => forwardTo(brokers.urls.rabbitMq),

@@ -197,7 +197,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   );
 
   test(
-    "a close reason from another node reaches the client unchanged, and a reason that is too long is refused",
+    "a close reason of up to 123 bytes reaches a client of another node unchanged",
     async () => {
       const [other] = others();
       // The test's WebSocket client removes a byte order mark from the start of a reason, so do not send one.

@@ -14,10 +14,7 @@ const PATIENCE_MS = 60_000;
 const VANISHING = 1_000;
 /** The maximum number of concurrent connection attempts. More could exceed the open file limit. */
 const AT_ONCE = 100;
-/**
- * The allowed increase in open file descriptors during the test, because HTTP keep-alive connections stay
- * open.
- */
+/** How many extra file descriptors may be open after the test. Allows for HTTP keep-alive connections. */
 const DESCRIPTORS_SLACK = 12;
 const SECRET = "only the nodes know";
 const [SUBPROTOCOL] = await subprotocolsOf(SECRET);

@@ -86,7 +86,7 @@ export class WorkerLog {
     }
     const calls = line.match(/^calls (\d+)$/);
     if (calls === null) return void (line !== "" && this.#others.push(line));
-    // The number of calls starts again at zero in each run.
+    // A lower count means that the worker has restarted and counts from zero again.
     if (Number(calls[1]) < this.#calls) this.#earlierCalls += this.#calls;
     this.#calls = Number(calls[1]);
   }

@@ -154,7 +154,7 @@ describe("wrong senders", () => {
     expect(leader.commit).toBe(0);
   });
 
-  test("a leader does not confirm a read if a follower answers a heartbeat round that was never sent", () => {
+  test("a response to a heartbeat that the leader never sent does not confirm a read", () => {
     const { leader } = leaderOf(3);
     leader.receive({
       type: "append-response",

@@ -22,7 +22,7 @@ describe("after a crash that loses everything that was not synced", () => {
     expect({ commit: leader.commit, kept: leader.durableHardState.commit }).toEqual({ commit: 1, kept: 0 });
   });
 
-  test("if a leader was the only voter before a crash, it is still the only voter afterwards and can lead (thesis, 4.1)", () => {
+  test("a leader that crashes after becoming the only voter elects itself when it restarts (thesis, 4.1)", () => {
     const { leader } = leaderOf(2);
     leader.receive(accepted(2, 1, 1));
     leader.raw.proposeConfChange(REMOVE_2);
@@ -36,7 +36,7 @@ describe("after a crash that loses everything that was not synced", () => {
     expect(back.role).toBe("leader");
   });
 
-  test("if a follower was the only voter before a crash, it is still the only voter afterwards and can lead", () => {
+  test("a follower that crashes after becoming the only voter elects itself when it restarts", () => {
     const members = [new Member(1, [1, 2]), new Member(2, [1, 2])] as const;
     const [leader, follower] = members;
     leader.raw.campaign();
@@ -94,7 +94,7 @@ describe("after a crash that loses everything that was not synced", () => {
     { type: "conf-change", term: 4, index: 2, change: LEAVE_JOINT },
   ];
 
-  test("after a crash, a member puts all configuration changes in its log into force, except the last one (thesis, 4.1)", () => {
+  test("after a crash, a member applies all but the last of the configuration changes in its log (thesis, 4.1)", () => {
     const member = new Member(3, [1, 2, 3], { log: REMOVES_2_AND_3, term: 4 });
     member.settle();
     expect(member.raw.status()).toMatchObject({ commit: 1, applied: 1 });
@@ -105,7 +105,7 @@ describe("after a crash that loses everything that was not synced", () => {
     expect(member.durableHardState.commit).toBe(1);
   });
 
-  test("after a crash, a member does not win an election if it has votes only from members that a newer configuration has removed", () => {
+  test("after a crash, a member cannot win an election with only the votes of removed members", () => {
     const member = new Member(3, [1, 2, 3], { log: REMOVES_2_AND_3, term: 4 });
     member.settle();
     member.tick(ELECTION_TICKS);
@@ -115,7 +115,7 @@ describe("after a crash that loses everything that was not synced", () => {
     expect(member.role).toBe("leader");
   });
 
-  test("after a crash, the last configuration change in a member's log does not come into force, because it may be uncommitted", () => {
+  test("after a crash, a member does not apply a configuration change that may be uncommitted", () => {
     const member = new Member(3, [1, 2, 3], { log: REMOVES_2_AND_3.slice(0, 1), term: 4 });
     member.settle();
     expect(member.raw.status()).toMatchObject({ commit: 0, applied: 0 });

@@ -95,7 +95,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     );
   });
 
-  test("a node does not re-form its cluster if the other nodes have already joined it again under new raftIds", () => {
+  test("a node does not re-form its cluster if the other nodes have already rejoined the cluster under new raftIds", () => {
     const nodes = { 1: "a", 2: "b", 3: "c" };
     const peers = { a: identity(4, OURS), b: identity(5, OURS) };
     const own = identity(3, OURS);
@@ -111,17 +111,17 @@ describe("re-forming a cluster that lost its quorum", () => {
     const rest = { nodeId: "b", incoming: [1, 2, 3], witnesses: [3], nodes };
     const own = (nodesToReform: number): Identity => ({ ...identity(2, OURS), nodesToReform });
 
-    test("two nodes abandon lost entries and re-form their cluster if no other node can have those entries", () => {
+    test("two nodes re-form their cluster after one loses its log, if no third node can have the lost entries", () => {
       const peers = { a: identity(4, null) };
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers })))).toEqual([["a", 4], ["b", 2]]);
       expect(membersOf(judgeMember(scene({ ...rest, own: own(0), peers })))).toBe("run");
     });
 
-    test("a node does not re-form a cluster of two nodes while the other node may return with its log", () => {
+    test("a node does not re-form a two-node cluster alone, because the absent node may still have its log", () => {
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers: {} })))).toBe("run");
     });
 
-    test("if a third node joined while one of two nodes was down, re-forming waits for the third node and its log", () => {
+    test("a node does not re-form its cluster without a member that joined while the node was down", () => {
       const peers = { a: identity(4, null) };
       const alone = judgeMember(scene({ ...rest, own: own(3), peers }));
       expect(alone.kind === "wait" && alone.reason).toContain(
@@ -216,7 +216,7 @@ describe("Founder", () => {
     expect(sent.slice(2)).toEqual(["withdraw b", "withdraw c"]);
   });
 
-  test("a node agrees to only one plan to form a cluster at a time, and to none while its own plan is pending", () => {
+  test("a node takes part in only one plan to form a cluster at a time, whether its own or a peer's", () => {
     const { founder, sent, plans } = makeFounder();
     founder.follow(verdict);
     const [plan] = plans as [Plan];

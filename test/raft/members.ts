@@ -115,8 +115,8 @@ export function entry(term: number, index: number, data: Uint8Array = new Uint8A
 }
 
 /**
- * Elects member 1 of the voters 1 to `size`. `sent` contains the first appends of the leader. No member has
- * answered them yet.
+ * Makes member 1 the leader of a cluster with `size` voters. `sent` contains the leader's first append
+ * messages, which no follower has answered yet.
  */
 export function leaderOf(size: number, given: Given = {}): { leader: Member; sent: Message[] } {
   const voters = Array.from({ length: size }, (_, place) => place + 1);

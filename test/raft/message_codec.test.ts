@@ -166,7 +166,7 @@ const ENVELOPE = { from: 1, to: 2, term: 3 };
 const HEARTBEAT: Message = { type: "heartbeat", ...ENVELOPE, commit: 4, round: 5 };
 
 describe("bytes that are not a message", () => {
-  test("decoding refuses a message with missing or extra bytes (snapshots excepted)", () => {
+  test("decoding refuses a non-snapshot message that is truncated or has trailing bytes", () => {
     fc.assert(
       fc.property(message.filter(({ type }) => type !== "snapshot"), (value) => {
         const whole = encodeMessage(value);

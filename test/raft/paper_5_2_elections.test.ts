@@ -81,7 +81,7 @@ describe("5.2 leader election", () => {
     const voter = new Member(1, [1, 2, 3]);
     expect(voter.receive({ ...VOTE, from: 2, term: 1 })).toMatchObject([{ to: 2, reject: false }]);
     expect(voter.receive({ ...VOTE, from: 3, term: 1 })).toMatchObject([{ to: 3, reject: true }]);
-    // The first candidate gets the same answer when it asks again.
+    // If the first candidate repeats its request, the member grants the vote again.
     expect(voter.receive({ ...VOTE, from: 2, term: 1 })).toMatchObject([{ to: 2, reject: false }]);
   });
 

@@ -133,8 +133,8 @@ describe("5.3 log replication", () => {
     const own = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     const leader = new Member(1, [1, 2, 3], { terms: own, term: 7, commit: own.length });
     const follower = new Member(2, [1, 2, 3], { terms, term: 7 });
-    // The test fakes a vote from member 3, because the follower may refuse its own: in cases (c) and (d), its
-    // log is more up to date than the leader's.
+    // The test fakes a vote from member 3, because the follower does not always vote for the leader: in cases
+    // (c) and (d), the follower's log is more up to date than the leader's.
     leader.raw.campaign();
     leader.settle();
     const sent = leader.receive({

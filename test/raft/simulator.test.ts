@@ -13,8 +13,8 @@ const SEEDS = 12;
 /** The simulator must find a planted bug with one of the seeds from 1 to this number. */
 const HUNT_SEEDS_MAX = 400;
 /**
- * Planted bugs that the simulator finds only once in several hundred seeds. Each maps to the script that must
- * detect it instead.
+ * Planted bugs that the simulator finds too rarely: only once in several hundred seeds. Maps each bug to a
+ * scripted scenario that must detect the bug.
  */
 const FOUND_BY_SCRIPT = new Map([
   ["a lease remains valid after a leadership transfer", "test/raft/scripts/lease_ends_with_transfer.txt"],

@@ -89,7 +89,7 @@ describe("the votes of a witness", () => {
     expect(answer(record, appendOf(5, 4, 7, [4])).record).toBe(record);
   });
 
-  test("a witness informs a former leader of the higher term, and ignores its entries", () => {
+  test("a witness ignores entries from a deposed leader and replies with the current term", () => {
     const { record, replies } = answer(RECORD, appendOf(4, 4, 11, [4]));
     expect(record).toBe(RECORD);
     expect(replies[0]).toMatchObject({ type: "append-response", term: 5, index: 0 });
@@ -163,7 +163,7 @@ function run(seed: number, answers: Answers, steps: number): WitnessWorld {
 
 describe("two nodes and a witness under random faults", () => {
   test(
-    "no term has two leaders, committed entries are kept, and a node with all entries can lead with the witness alone",
+    "two nodes and a witness keep Raft's safety and liveness guarantees under random faults",
     () => {
       const seen = { leaders: 0, committed: 0 };
       for (let seed = 1; seed <= scale(60, 5_000); seed++) {

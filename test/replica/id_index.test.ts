@@ -40,7 +40,7 @@ describe("id index", () => {
     );
   });
 
-  test("a client cannot choose ids with the same hash by guessing only the low seven bits of the seed", () => {
+  test("ids crafted to collide under plain FNV-1a do not collide in an IdIndex", () => {
     // Choosing one string from each pair gives 64 ids. With plain FNV-1a, they all have the same hash if the
     // low seven bits of the seed have the value 5.
     const parts = [["kpb9a7", "o2fjxq"], ["ips9bs", "l6cjul"], ["589qde", "00jy5p"], ["shvpgm", "yvx1y8"], [
@@ -48,7 +48,8 @@ describe("id index", () => {
       "s0ii4h",
     ], ["il1vf9", "qwvtwv"]];
     const ids = parts.reduce((starts, ends) => starts.flatMap((start) => ends.map((end) => start + end)));
-    // The index reads a stored id only if its hash is the same as that of the new id.
+    // Each read of `ids` is a hash collision, because the index compares two ids only if their hashes are
+    // equal.
     let collisions = 0;
     const watched = new Proxy(ids, {
       get(target, slot) {

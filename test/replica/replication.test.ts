@@ -10,7 +10,7 @@ function sessionWith(nodeId: string): Session {
   return { nodeId, pendingBytes: () => 0, send: () => "sent" } as unknown as Session;
 }
 
-test("confirmed() waits for a silent peer until that peer is down, even if all other peers have confirmed", async () => {
+test("confirmed() resolves only when every peer has either confirmed or gone down", async () => {
   const clock = new SimClock().view();
   const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
   const replication = new Replication(1, claims, clock, silentLogger);

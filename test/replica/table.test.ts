@@ -78,7 +78,7 @@ const act = fc.oneof(
 );
 
 describe("route table", () => {
-  test("a replicated table has the same winners, counts and digests as a plain list of claims after any operations", () => {
+  test("after any sequence of operations, a replicated table agrees with a simple reference model", () => {
     fc.assert(
       fc.property(fc.integer(), fc.array(act, { maxLength: 200, size: "max" }), (seed, acts) => {
         const table = new ClaimTable(seed);

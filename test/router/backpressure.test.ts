@@ -151,7 +151,7 @@ describe("messages to a slow client under the policy `wait`", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("queued messages follow a client that moves to another node, and end as `closed` or `not-found` if the client does not reconnect", async () => {
+  test("after a client disconnects, its queued messages are delivered only if it reconnects", async () => {
     const cluster = new FakeCluster(3, { outbox: WAIT });
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob", 0);

@@ -3,7 +3,7 @@ import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "./fake_cluster.ts";
 
 describe("closeConnection", () => {
-  test("closeConnection() closes a connection on any node after the messages in its outbox are sent", async () => {
+  test("closeConnection() sends a connection's queued messages before it closes the connection", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const bob = b.connect("bob", 10);
@@ -30,7 +30,7 @@ describe("closeConnection", () => {
     expect(bob.closedWith).toEqual({ code: 4000, reason: "enough" });
   });
 
-  test("closeConnection() resolves with false for an unknown connection, and rejects for lost nodes, timeouts and invalid arguments", async () => {
+  test("closeConnection() reports why it could not close a connection", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     expect(await cluster.run(a.router.closeConnection("nobody", 1000, ""))).toBe(false);

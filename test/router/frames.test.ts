@@ -64,7 +64,7 @@ describe("frames of the router", () => {
     expect(decodeControl(encodeClose(request))).toEqual({ kind: "close", request });
   });
 
-  test("truncated or corrupted router frames are rejected as malformed, and random bytes cause only FlotillaErrors", () => {
+  test("truncated or corrupted router frames are rejected as malformed", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat({ max: 3 }), (bytes, kind) => {
         const frame = new Uint8Array([kind, ...bytes]);
@@ -127,7 +127,7 @@ describe("invalid frames from a peer", () => {
     },
   );
 
-  test("repeated answers and answers about unknown connections are ignored", async () => {
+  test("a router ignores an answer that is a duplicate or that refers to an unknown connection", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     b.connect("bob");

@@ -19,7 +19,7 @@ describe("when a node is lost", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("when a node is lost, messages still queued at the calling node go to the client's new node in order", async () => {
+  test("if a client's node is lost, the sender reroutes its queued messages in order to the client's new node", async () => {
     const cluster = new FakeCluster(3);
     cluster.network.laneBytes = 2_000;
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
@@ -38,7 +38,7 @@ describe("when a node is lost", () => {
 });
 
 describe("when a session has ended but the router has not been informed yet", () => {
-  test("a message sent just after the session with the client's node ended is delivered once the client reconnects to another node", async () => {
+  test("a message to a client of a node that was just lost is delivered once the client reconnects to another node", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");
@@ -74,7 +74,7 @@ describe("messages to a moving client", () => {
     expect(sink.received).toEqual(["2"]);
   });
 
-  test("messages to a moving client arrive at the new node once and in order if the old node did not deliver them", async () => {
+  test("messages that miss a client on its old node reach it on its new node, once and in order", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");
@@ -90,7 +90,7 @@ describe("messages to a moving client", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("messages to a moving client arrive in order if the client moves to the calling node while the messages are in flight to the old node", async () => {
+  test("a new message does not overtake messages in flight when the client moves to the sending node", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     b.connect("bob");
@@ -104,7 +104,7 @@ describe("messages to a moving client", () => {
     expect(sink.received).toEqual(["1", "2"]);
   });
 
-  test("messages to a moving client end with the outcome `not-found` if the client connects to no other node", async () => {
+  test("a message ends with `not-found` if its recipient has just disconnected and does not reconnect", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     b.connect("bob");

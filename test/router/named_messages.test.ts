@@ -33,7 +33,7 @@ describe("a message with a messageId", () => {
     expect(sink.received).toEqual(["1", "2", "3", "1", "1"]);
   });
 
-  test("a repeated call with the same messageId sends no duplicate while the first call is pending, even after rememberMs", async () => {
+  test("the messageId of a pending call prevents duplicates even after rememberMs has passed", async () => {
     const cluster = new FakeCluster(1, { router: { rememberMs: 1_000 } });
     const a = cluster.node(0);
     const sink = a.connect("alice", 0);

@@ -39,7 +39,7 @@ describe("a message to one connection", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("a message reaches a connection whose route has not been replicated yet, and ends as `not-found` if no node owns the connection", async () => {
+  test("a message reaches a connection whose route has not been replicated yet", async () => {
     const cluster = new FakeCluster(3);
     const [a, , c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     c.sessionWith(a).tamper = () => undefined;
@@ -70,7 +70,7 @@ describe("a message to one connection", () => {
     expect(sink.received).toEqual(["éééé"]);
   });
 
-  test("a message ends with the outcome `too-large` if it exceeds the frame size limit of the client's node, and other messages still arrive", async () => {
+  test("a message that exceeds the receiving node's frame size limit ends with `too-large` without blocking other messages", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = b.connect("bob");
@@ -190,7 +190,7 @@ describe("a message to many connections", () => {
     expect((await a.router.deliver([], "x")).size).toBe(0);
   });
 
-  test("one frame acknowledges all messages that arrive in the same turn, including a message to many connections", async () => {
+  test("a node acknowledges all messages that arrive in the same turn with a single frame", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const ids = Array.from({ length: 1_000 }, (_, index) => `b${index}`);
@@ -207,7 +207,7 @@ describe("a message to many connections", () => {
 });
 
 describe("the deadline of a call", () => {
-  test("when the deadline of a call has passed, messages to clients that read nothing end with the outcome `timeout`", async () => {
+  test("a message to a client that does not read ends with the outcome `timeout` at the call's deadline", async () => {
     const cluster = new FakeCluster(2, { router: { deliveryTimeoutMs: 500 } });
     const [a, b] = [cluster.node(0), cluster.node(1)];
     b.connect("bob", 0);

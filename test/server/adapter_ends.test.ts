@@ -15,8 +15,8 @@ import { until } from "../support/until.ts";
 
 let fixture: AdapterFixture;
 /**
- * Connections that never send a whole request. They are opened before all tests, because Bun closes such
- * connections only after 12 s.
+ * Connections that never send a whole request. Bun takes 12 s to close them, so they are opened first and
+ * time out while other tests run.
  */
 let unfinished: net.Socket[];
 beforeAll(async () => {
@@ -108,7 +108,7 @@ describe("sockets", () => {
     client.destroy();
   });
 
-  test("a socket sends the close code 4000 in place of a code that cannot be sent", async () => {
+  test("a socket sends the close code 4000 if close() is called with a code that a close frame must not contain", async () => {
     const { client, served } = await fixture.raw("/plain");
     served.socket.close(1006, "");
     await until("the close frame is there", () => client.closeFrame() !== undefined);
@@ -182,7 +182,7 @@ describe("sockets", () => {
   });
 });
 
-test("an SDK client still gets pongs, and is not terminated, while the server does not read its messages", async () => {
+test("the server keeps sending pongs to a throttled SDK client, and does not terminate its socket", async () => {
   const sent: unknown[] = [];
   const nothing = (): void => {};
   const raw: RawSocket = {
@@ -205,14 +205,14 @@ test("an SDK client still gets pongs, and is not terminated, while the server do
     return sent;
   };
   for (let message = 0; message < 2; message++) socket.arrived(1, 10_000);
-  // The server has stopped reading, so it cannot see the client's pings. Every `check()` sends a pong anyway:
-  // an SDK client disconnects after four check intervals without a pong.
+  // The server has stopped reading, so it cannot see the client's pings. But an SDK client disconnects after
+  // four check intervals without a pong. So every `check()` sends an unsolicited pong.
   expect(checked(20)).toEqual(Array(20).fill(encodePong()));
   await settings.clock.advance(100_000);
   checked(1);
   expect(checked(5)).toEqual([]);
   socket.arrived(1, 100);
-  // By the next check, the server has resumed reading from the client.
+  // The rate limit pauses reading again, but this pause ends before the next `check()`.
   await settings.clock.advance(10_000);
   expect(checked(2)).toEqual([encodePong()]);
 });

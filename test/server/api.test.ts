@@ -104,7 +104,7 @@ describe("the API without a token", () => {
     },
   );
 
-  test("with no token configured, the API refuses requests from web pages, even same-host pages in `dev` mode", async () => {
+  test("an API without a token refuses requests from a web page on the same host, even in `dev` mode", async () => {
     expect((await ask(cluster, "GET /api/cluster", { headers: { origin: "http://127.0.0.1:80" } })).status)
       .toBe(403);
     expect(cluster.rejected.origin).toBe(1);
@@ -129,7 +129,7 @@ describe("a node with the option `dev`", () => {
     },
   );
 
-  test("a node with the option `dev` refuses all requests, except for health checks, if other machines can reach the listener", async () => {
+  test("a node with the option `dev` serves only health checks if it listens on a non-loopback address", async () => {
     cluster.acceptor = ACCEPTS_ALL;
     for (const path of ["/api/cluster", "/ws", "/cluster"]) {
       const { status, body } = await ask(cluster, `GET ${path}`, { loopbackOnly: false });
@@ -139,7 +139,7 @@ describe("a node with the option `dev`", () => {
     expect((await ask(cluster, "GET /healthz", { loopbackOnly: false })).status).toBe(200);
   });
 
-  test("a node with the option `dev` refuses all requests if the app is not served by serve() or listen()", async () => {
+  test("with the option `dev`, a node refuses requests that do not come through serve() or listen()", async () => {
     const response = await flotillaRoutes(cluster).fetch(new Request("http://127.0.0.1/api/cluster"));
     expect(response.status).toBe(403);
   });

@@ -32,7 +32,7 @@ describe("the replicated state over HTTP", () => {
     expect(cluster.state.lastRead).toEqual({ stale: false });
   });
 
-  test("GET /api/state answers 304 if If-None-Match contains the current ETag, even as a weak ETag, and allows stale reads with ?stale=true", async () => {
+  test("GET /api/state answers 304 if If-None-Match contains the current ETag, even as a weak ETag", async () => {
     const cluster = new FakeCluster();
     await ask(cluster, "PUT /api/state/k", put("v"));
     const known = await raw(cluster, "/api/state/k?stale=true", { "if-none-match": `"abc", W/${tag(1)}` });
@@ -51,7 +51,7 @@ describe("the replicated state over HTTP", () => {
     expect((await cluster.state.get(key))?.revision).toBe(1);
   });
 
-  test("PUT /api/state changes nothing if If-Match is not the current ETag, or if the key exists and the request has If-None-Match: *", async () => {
+  test("PUT /api/state answers 412 if an If-Match or If-None-Match precondition fails", async () => {
     const cluster = new FakeCluster();
     const first = await ask(cluster, "PUT /api/state/k", put("1", { "if-none-match": "*" }));
     expect(first.body).toEqual({ revision: 1 });

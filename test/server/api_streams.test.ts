@@ -130,7 +130,7 @@ describe("PUT /api/streams?ids=", () => {
     expect(cluster.streamed[0]).toMatchObject({ totalBytes: payload.length });
   });
 
-  test("PUT /api/streams accepts a body that has only the line with the connectionIds, even if that line arrives in several chunks", async () => {
+  test("PUT /api/streams accepts a connectionIds line that arrives in several chunks", async () => {
     const sink = connected(cluster, "alice");
     const pieces = ['{"connec', 'tionIds":["alice"]}', "\n"].map((text) => new TextEncoder().encode(text));
     const source = new ReadableStream<Uint8Array>({
@@ -164,7 +164,7 @@ describe("PUT /api/streams?ids=", () => {
     expect([answer.status, errorOf(answer.body)]).toEqual([400, "malformed"]);
   });
 
-  test("PUT /api/streams?ids= answers 413 to a URL that some runtimes would refuse as too long, and suggests listing the ids in the body", async () => {
+  test("PUT /api/streams?ids= refuses a very long URL with 413 and suggests listing the ids in the body", async () => {
     const ids = Array.from({ length: 500 }, () => crypto.randomUUID()).join();
     const { status, body } = await ask(cluster, `PUT /api/streams?ids=${ids}`, { init: { body: "x" } });
     expect([status, errorOf(body)]).toEqual([413, "too-large"]);

@@ -49,7 +49,7 @@ const options = {
 };
 
 describe("a server of node:http", () => {
-  test("attach() gives the cluster only the sockets for its own paths, even if another listener refuses every socket", async () => {
+  test("attach() handles upgrades on the cluster's paths and leaves all other upgrades to the application", async () => {
     const server = createServer(async (request, response) => {
       let body = "";
       for await (const part of request) body += part;
@@ -176,7 +176,7 @@ test("getConnInfo of Hono works in an app that listen() serves", async () => {
   expect(remote).toMatchObject({ address: "127.0.0.1", port: expect.any(Number) });
 });
 
-test("a client is closed with 1008 if its message queue overflows on a socket that cannot be paused, and with 4001 if it has no identity", () => {
+test("acceptor() closes a client with 1008 if its message queue overflows and its socket cannot be paused", () => {
   const closes: unknown[] = [];
   const listeners: Record<string, (event: SocketEvent) => void> = {};
   const webSocket = {

@@ -46,7 +46,7 @@ export class BodyReader {
     return this.listener.port;
   }
 
-  /** Lets the handler of the latest `/wait` or `/stop` request continue. */
+  /** Resumes the handler that is serving the latest request to `/wait` or `/stop`. */
   go(): void {
     this.#go();
   }

@@ -80,7 +80,7 @@ function nextTurn(): Promise<void> {
 }
 
 describe("the messages of one turn of the event loop", () => {
-  test("messages are sent immediately as long as there is only one per event loop turn", async () => {
+  test("a socket that sends one message per event loop turn sends each message immediately", async () => {
     for (const message of ["one", "two", "three"]) {
       socket.send(message);
       expect(webSocket.writes.at(-1)).toEqual([message]);

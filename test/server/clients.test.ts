@@ -500,7 +500,7 @@ describe("GET <channelName>", () => {
     expect((await connect(await served(), "/cluster")).status).toBe(101);
   });
 
-  test("the server refuses peers with a wrong secret, and tells only the first of them the reason", async () => {
+  test("when many peers with a wrong secret connect at once, the server tells only a few why they are refused", async () => {
     let accepted = 0;
     cluster.acceptor = {
       ...ACCEPTS_ALL,

@@ -11,8 +11,8 @@ const clock = fasterClock(50);
 let logged = 0;
 const logger = { ...silentLogger, error: () => void logged++ };
 const listener = await listen({ hostname: "0.0.0.0", port: 0, fetch: () => new Response(), clock, logger });
-// The listener has no permission to connect to its own port, and must not try. An attempt would start after
-// 4 s and log an error after 5 s, so wait longer than that.
+// The listener must not try to connect to its own port, because this process lacks the permission. If it did
+// try, it would log an error 5 s after it started, so wait longer than that.
 await sleep(clock, 10_000);
 await listener.close();
 console.log(`${logged} logged`);

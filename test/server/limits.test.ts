@@ -310,7 +310,8 @@ describe("unfinished messages", () => {
         frames += meter.read(bytes.subarray(at, at + step));
         unfinished.push(meter.unfinishedBytes > 0);
       }
-      // The number of reads needed to complete the message, which ends just before the second ping.
+      // How many `read()` calls it takes to reach the end of the message. Only the second ping follows the
+      // message.
       const end = Math.ceil((bytes.length - ping.length) / step);
       expect([step, frames, unfinished.lastIndexOf(true) + 2]).toEqual([step, 5, step === 400 ? 1 : end]);
     }

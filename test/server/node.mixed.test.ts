@@ -130,7 +130,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   }, PATIENCE_MS);
 
   test(
-    "a node without --dev refuses unauthenticated requests that arrive through a local proxy, and prints a curl command with its API token",
+    "a node without --dev requires authentication, even for requests from a local proxy",
     async () => {
       const { node, port } = await startNode(runtime, ["--dev=false", "--port", "0"]);
       await using proxy = await TcpProxy.start(port);

@@ -63,7 +63,7 @@ describe("an SDK client", () => {
     );
   });
 
-  test("an SDK client's text and binary messages reach onMessage, and its stream credits do not wait for onMessage", async () => {
+  test("a pending onMessage call does not block an SDK client's stream credit frames", async () => {
     const heard: unknown[] = [];
     const { socket } = await connectSdk({
       async onMessage(id, data) {

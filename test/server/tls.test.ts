@@ -60,8 +60,8 @@ class Client {
   readonly tcp: tls.TLSSocket;
 
   constructor(port: number) {
-    // Deno resumes the session of an earlier connection to the same name, and then reports the certificate of that
-    // session.
+    // Each connection uses a new server name. With a repeated name, Deno would resume the earlier TLS session
+    // and report the old certificate.
     const servername = `name-${names++}.test`;
     this.tcp = tls.connect({ port, host: "127.0.0.1", servername, rejectUnauthorized: false }, () => {
       this.name = String(this.tcp.getPeerCertificate().subject.CN);

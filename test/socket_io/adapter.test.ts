@@ -82,7 +82,7 @@ describe("events for clients", () => {
     expect(heard).toEqual([[], [], [1]]);
   });
 
-  test("the clients of all servers get the events of one server in the order in which it emits them", async () => {
+  test("the events that one server emits arrive in order at the clients of all servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const heard = heardBy(servers.all, "count");
@@ -160,7 +160,7 @@ describe("acknowledgements of clients", () => {
     await until("no socket waits", () => servers.all.every(({ socket }) => socket["acks"].size === 0));
   });
 
-  test("serverCount() counts all servers right after a local event with acknowledgements", async () => {
+  test("serverCount() counts all servers, even right after a call of io.local.emitWithAck()", async () => {
     await using servers = await three();
     const { io } = servers.all[0];
     const local = io.local.timeout(5_000).emitWithAck("settled");
@@ -279,7 +279,7 @@ describe("events for other servers", () => {
     expect(heard.sort()).toEqual([["b", 1, Buffer.from([2])], ["c", 1, Buffer.from([2])]]);
   });
 
-  test("a server may change a value right after it has acknowledged an event with that value", async () => {
+  test("changing an object after passing it to an acknowledgement callback does not change the reply", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     for (const { io } of [b, c]) {
@@ -292,7 +292,7 @@ describe("events for other servers", () => {
     expect(await a.io.serverSideEmitWithAck("collect")).toEqual([{ visits: 7 }, { visits: 7 }]);
   });
 
-  test("a server can acknowledge an event after its listener has emptied the dynamic namespace", async () => {
+  test("a listener can acknowledge an event after disconnecting the last socket of a dynamic namespace", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const receiver = await startServer(b.cluster, { cleanupEmptyChildNamespaces: true });
@@ -308,7 +308,7 @@ describe("events for other servers", () => {
     expect(await a.io.of("/room-7").serverSideEmitWithAck("end")).toEqual(["ended"]);
   });
 
-  test("if a server acknowledges with a value that cannot be encoded, the callback does not throw, and the answer counts as missing", async () => {
+  test("a server's acknowledgement that cannot be encoded is dropped without an exception in that server", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
     b.io.on("asked", (callback: () => void) => callback());
@@ -336,7 +336,8 @@ describe("events for other servers", () => {
   });
 
   test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
-    // Only the adapter's timer has the .5 in its delay, because the node rounds its own timer to whole ms.
+    // The test recognizes the adapter's timer by this fractional delay. The node sets a timer for the same
+    // timeout, but rounds the delay to whole milliseconds.
     const timeoutMs = 54_321.5;
     const open = new Set<Timer>();
     const clock: Clock = {
@@ -394,7 +395,7 @@ describe("nodes", () => {
     expect(c.client.connected).toBe(true);
   });
 
-  test("if a node stops, calls on other nodes do not wait for answers from its servers", async () => {
+  test("calls do not wait for answers from a Socket.IO server whose node has stopped", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
     acknowledge(servers, "who", (index) => index);

@@ -23,7 +23,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   return { cluster, batches };
 }
 
-test("messages of the same turn are batched, because a node accepts only 10,000 requests at once", async () => {
+test("messages of the same turn share one request, so that a burst does not exceed a node's limit of 10,000 concurrent requests", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
   const id = servers.join({ namespace: "/", receive: () => undefined });

@@ -1,4 +1,7 @@
-/** Socket.IO servers on nodes that are connected in memory, each with a client of its own. */
+/**
+ * Socket.IO servers for tests. Each server has one client and runs on its own node. A `MemoryHub` connects
+ * the nodes.
+ */
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { Server, type ServerOptions, type Socket as ServerSocket } from "socket.io";

@@ -112,7 +112,7 @@ describe("a call that sends a stream", () => {
   });
 
   test.each(PLACES)(
-    "a call that sends a stream ends with the outcome `timeout` when its signal is aborted during the stream, for a client %s",
+    "deliverStream() ends with the outcome `timeout` if the caller aborts mid-stream, for a client %s",
     async (_, nodes) => {
       const { world, sdk } = await both(nodes);
       const controller = new AbortController();
@@ -148,7 +148,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("if a stream with delivery `message` is aborted, its result counts the bytes buffered on the node, although the client gets none", async () => {
+  test("the result of an aborted stream with delivery `message` counts bytes that reached the node but not the client", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();

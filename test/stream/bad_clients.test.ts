@@ -60,7 +60,7 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
     await world.expectNothingLeft();
   });
 
-  test("a stream ends with the outcome `closed` and the client's reason when the SDK client cancels, even after the last byte", async () => {
+  test("an SDK client can cancel a stream even after the last byte, and the sender gets the outcome `closed`", async () => {
     const { world, sdk } = await both(nodes);
     const source = new Source(endless(world));
     const call = world.a.cluster.deliverStream("sdk", source.readable);
@@ -79,7 +79,7 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
     await world.expectNothingLeft();
   });
 
-  test("a stream ends with the outcome `timeout` when the SDK client never confirms the stream", async () => {
+  test("a stream ends with the outcome `timeout` when the SDK client never confirms receipt", async () => {
     const { world, sdk } = await both(nodes);
     sdk.reading = false;
     const options = { stallTimeoutMs: 1_000 };
@@ -166,7 +166,7 @@ function creditBytesOnly(sdk: FakeSdk, world: StreamWorld, credited: (bytes: num
 }
 
 describe("a stream to a connection", () => {
-  test("a stream ends with the outcome `not-found` if no node has the connection, and cancels its source without reading it", async () => {
+  test("a stream to an unknown connection ends with the outcome `not-found` without reading its source", async () => {
     const { world } = await both(2);
     const source = new Source(zeros(100));
     const result = await world.run(world.a.cluster.deliverStream("nobody", source.readable));

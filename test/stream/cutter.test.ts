@@ -68,7 +68,7 @@ describe("a Cutter for bytes", () => {
     expect(chunk).toEqual(Uint8Array.from({ length: 100_000 }, (_, index) => index));
   });
 
-  test("a Cutter copies bytes from shared memory", () => {
+  test("a Cutter copies input that is backed by a SharedArrayBuffer", () => {
     const shared = new Uint8Array(new SharedArrayBuffer(8)).fill(7);
     const [chunk] = new Cutter(8).push(shared);
     expect(chunk?.buffer instanceof ArrayBuffer).toBe(true);
@@ -198,7 +198,7 @@ describe("chunker()", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("chunker() throws for an invalid chunkSize, and its stream fails with `malformed` on invalid data", async () => {
+  test("chunker() accepts neither an invalid chunkSize nor invalid data", async () => {
     expect(codeThrown(() => chunker(0))).toBe("invalid-option");
     const failed = await through([{}], chunker()).catch((thrown: FlotillaError) => thrown.code);
     expect(failed).toBe("malformed");

@@ -80,7 +80,7 @@ describe.each(PLACES)("a stream of text to a client %s", (_, nodes) => {
 });
 
 describe("a stream", () => {
-  test("a stream can reach an SDK client as one message or in chunks instead of as a stream", async () => {
+  test("an SDK client receives a stream as ordinary messages if `delivery` is `message` or `chunks`", async () => {
     const world = await StreamWorld.of(2);
     const sdk = world.b.connectSdk("sdk");
     await world.ready();

@@ -1,4 +1,4 @@
-/** Nodes that crash or shut down, and links that fail, during streams. */
+/** Tests what happens to a stream when a node crashes, a node shuts down, or a link fails. */
 import { describe, expect, test } from "bun:test";
 import type { StreamDelivery } from "../../src/stream/contract.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -68,8 +68,8 @@ describe("a stream to another node", () => {
       await world.sim.clock.advance(100);
       if (when !== "opening") kill(world, world.b);
       const { outcome } = await world.run(call);
-      // If the node crashes before the stream is open, two timeouts of equal length race. The outcome depends
-      // on which fires first.
+      // If the node crashes before the stream is open, `deliveryTimeoutMs` and the peer timeout expire at
+      // about the same time. Whichever fires first decides the outcome.
       expect(["node-lost", "timeout"].includes(outcome)).toBe(true);
       if (when !== "opening") expect(outcome).toBe("node-lost");
       await world.sim.clock.advance(3_000);
@@ -118,7 +118,7 @@ describe("a stream from another node", () => {
     for (const sink of [plain, chunked, sdk]) expect(sink.closedWith).toBe(undefined);
   });
 
-  test("a stream ends with the outcome `node-lost`, and is aborted for SDK clients, when the caller's node shuts down", async () => {
+  test("a stream ends with the outcome `node-lost` when the sending node shuts down", async () => {
     const { world, sdk } = await both(2);
     const here = world.a.connectSdk("here");
     await world.ready();

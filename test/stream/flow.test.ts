@@ -1,6 +1,6 @@
 /**
- * Flow control: a source is read only as fast as its client reads, and does not delay other streams and
- * messages.
+ * Tests flow control: a node reads a stream's source only as fast as the client consumes the data. A slow
+ * stream does not delay other streams or messages.
  */
 import { describe, expect, test } from "bun:test";
 import type { StreamDelivery } from "../../src/stream/contract.ts";
@@ -48,7 +48,7 @@ describe.each(PLACES)("a stream to a client %s that does not read", (_, nodes) =
     },
   );
 
-  test("a stream to a client that does not read can be aborted, and then its queued data are dropped", async () => {
+  test("when a stream times out because the client does not read, the stream's queued data are dropped", async () => {
     const world = await StreamWorld.of(nodes);
     const sdk = world.b.connectSdk("sdk", 0);
     await world.ready();
@@ -167,7 +167,7 @@ describe("streams that were aborted", () => {
     }
     await world.sim.clock.advance(100);
     expect(world.b.cluster.stats().queuedBytes).toBeLessThanOrEqual(4 * 65_536);
-    // The outbox still accepts a message.
+    // The aborted streams have left enough room in the outbox for a message.
     const call = world.a.cluster.routeMessage("sdk", "hello");
     await world.sim.clock.advance(100);
     expect(sdk.closedWith).toBe(undefined);

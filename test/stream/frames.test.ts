@@ -128,7 +128,7 @@ describe("frames of streams", () => {
       const decode = frame[0] === 5 || frame[0] === 6 ? decodeFromOwner : decodeFromCaller;
       expect(() => decode(frame)).toThrow(FlotillaError);
     }
-    // This frame announces more connection handles than it has bytes.
+    // This frame announces 65,535 connection handles but contains none.
     const huge = new Uint8Array([1, 0, 0, 0, 1, 0, 0, 1, 4, 110, 117, 108, 108, 0xff, 0xff, 3]);
     expect(() => decodeFromCaller(huge)).toThrow("ends too early");
   });

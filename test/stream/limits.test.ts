@@ -104,7 +104,7 @@ describe("a stream", () => {
 });
 
 describe("streams to clients that read slowly", () => {
-  test("a stream to a slow client ends with the outcome `backpressure` when the node evicts it to free memory for another client's stream", async () => {
+  test("a slow client's stream ends with `backpressure` when the node needs the memory for another client's stream", async () => {
     const world = await StreamWorld.of(2, { clientBytesMax: 8 * MIB, connectionStreamBytesMax: MIB });
     const slow = ["1", "2", "3", "4"].map((id) => world.b.connectSdk(id));
     const honest = world.b.connectSdk("honest");

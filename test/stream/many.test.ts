@@ -1,4 +1,4 @@
-/** Streams from one source to many connections. */
+/** Tests sending one stream to many connections. */
 import { describe, expect, test } from "bun:test";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { bytesOf } from "../support/fake_sdk.ts";
@@ -191,7 +191,7 @@ describe("a stream to many connections", () => {
     await world.expectNothingLeft(10_000);
   });
 
-  test("a stream to many connections ends with the outcome `timeout` for clients whose node does not answer in time, and reaches the others", async () => {
+  test("when one node times out, a stream to many connections still reaches the clients of other nodes", async () => {
     const world = await StreamWorld.of(3, { peerTimeoutMs: 60_000, deliveryTimeoutMs: 2_000 });
     const [far, near] = [world.b.connect("far"), world.node(2).connect("near")];
     await world.ready();

@@ -303,7 +303,8 @@ async function check({ seed, faults, clientBytesMax, steps }: World): Promise<vo
     await simulation.apply(step);
     simulation.checkBounds(clientBytesMax);
   }
-  // Streams blocked on a client time out now. Then all clients resume reading, so the outboxes drain.
+  // Waits for the timeout of any stream whose client is not reading. Then lets all clients read again, so
+  // that the outboxes drain.
   await streamWorld.sim.clock.advance(10_000);
   for (const sinks of simulation.sinks.values()) for (const sink of sinks) sink.bytesPerMs = Infinity;
   await streamWorld.sim.clock.advance(3_000);
@@ -327,8 +328,8 @@ async function check({ seed, faults, clientBytesMax, steps }: World): Promise<vo
 
 function checkResults(simulation: Simulation, number: number, { step, whole, results }: Called): void {
   if (step.ending === "fails" || step.ending === "wrong-length") {
-    // The call rejects, unless the stream ended for another reason before the source failed. It never
-    // succeeds.
+    // A stream with a faulty source must never succeed. Usually the call rejects. It returns results only if
+    // the stream had already ended for another reason.
     for (const { outcome } of results?.values() ?? []) {
       expect(["delivered", "acknowledged"].includes(outcome)).toBe(false);
     }

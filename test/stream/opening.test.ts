@@ -1,4 +1,4 @@
-/** Tests the deadline by which a call must have opened its stream. */
+/** Tests the timeout for opening a stream. */
 import { describe, expect, test } from "bun:test";
 import type { Route } from "../../src/directory/contract.ts";
 import { StreamCall } from "../../src/stream/call.ts";

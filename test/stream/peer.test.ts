@@ -179,7 +179,7 @@ describe("streams to a peer whose lane is full", () => {
     expect(peer.size).toBe(2);
   });
 
-  test("streams to a peer whose lane is full are numbered in the order in which the lane accepts their opening frames", () => {
+  test("a stream gets its number only when the lane to the peer has room for its opening frame", () => {
     const fixture = new Fixture();
     const { session, peer, host } = fixture;
     session.bytesMax = 1_000;
@@ -211,7 +211,7 @@ describe("streams to a peer whose lane is full", () => {
     expect(peer.size).toBe(0);
   });
 
-  test("streams to a peer whose lane is full drop their queued data when they are aborted, but still send the abort frame", () => {
+  test("a stream that is aborted while its lane is full drops its queued data, and sends the abort frame when the lane has room", () => {
     const fixture = new Fixture();
     const { session, peer, host } = fixture;
     const leg = fixture.open();
@@ -313,7 +313,7 @@ describe("a caller that breaks the protocol", () => {
     expect(taken).toBeLessThan(3_000);
   });
 
-  test("frames after the end of a stream, and an end frame with a wrong byte or chunk count, are rejected as malformed", () => {
+  test("a stream's end frame must be its last frame and must have the correct byte and chunk counts", () => {
     for (const [bytes, chunks] of [[6, 1], [5, 2], [0, 0]] as const) {
       const { say } = opened();
       say(dataFrame(0, pattern(5)));
@@ -352,7 +352,7 @@ describe("a caller that breaks the protocol", () => {
     }
   });
 
-  test("a caller may open streams to unknown connections, list a connection 1,000 times, and abort a stream twice", async () => {
+  test("a node leaks nothing when a peer streams to unknown or duplicate connections and aborts each stream twice", async () => {
     const fixture = new Fixture();
     const sdk = fixture.connect(new FakeSdk(fixture.clock));
     sdk.say = (frame) => fixture.local.clientFrame(fixture.outboxes[0] as Outbox, frame);

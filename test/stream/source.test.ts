@@ -31,7 +31,7 @@ describe("the source of a stream", () => {
     expect([text, opened.totalBytes]).toEqual(["words", totalBytes]);
   });
 
-  test("the source of a stream may be a Response without a body, which is an empty stream", async () => {
+  test("a Response without a body gives an empty stream", async () => {
     const { readable } = openSource(new Response(null));
     expect((await readable.getReader().read()).done).toBe(true);
   });

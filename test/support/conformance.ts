@@ -1,6 +1,7 @@
 /**
  * The test suite that every transport must pass. Tests depend on the features that a transport declares,
- * never on its name. Each transport provides a World, which creates its transports and lets time pass.
+ * never on its name. The caller provides a `World`, which creates the transports under test and lets time
+ * pass.
  */
 import { describe, expect, test } from "bun:test";
 import { type Bytes, equalBytes, utf8 } from "../../src/lib/bytes.ts";
@@ -142,7 +143,7 @@ async function bring(world: World, from: Station, to: Station, packet: Bytes): P
   again?.cancel();
 }
 
-/** Stops all stations and waits until they have stopped. */
+/** Stops the transports of `all` and waits until they have stopped. */
 async function stopAll(world: World, all: readonly Station[]): Promise<void> {
   let stopped = 0;
   for (const { transport } of all) void transport.stop().then(() => stopped++);
@@ -250,7 +251,7 @@ export function transportConformance(name: string, { make, features, announcesSt
       await stopAll(world, [a, b]);
     });
 
-    test("a transport connects five nodes in one process, and keeps two clusters isolated even if they use the same nodeIds", async () => {
+    test("two five-node clusters in one process stay isolated, even if they use the same nodeIds", async () => {
       await using world = await make();
       await using other = await make();
       const nodeIds = ["a", "b", "c", "d", "e"];

@@ -31,7 +31,7 @@ export class FakeSink implements ConnectionSink {
     const bytes = typeof data === "string" ? utf8(data).byteLength : data.byteLength;
     this.#buffer.push({ data, left: bytes });
     this.bufferedBytes += bytes;
-    // If the buffer holds only empty messages, delivers them at once.
+    // Empty messages need no bandwidth, so they are delivered at once unless other data is ahead of them.
     if (this.#bytesPerMs === Infinity || this.bufferedBytes === 0) this.#take(Infinity);
     else this.#drain();
     return true;

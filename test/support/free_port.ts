@@ -1,7 +1,10 @@
 import { randomInt } from "node:crypto";
 import { createServer } from "node:net";
 
-/** The kernel does not assign ports in this range to other sockets, and browsers block none of them. */
+/**
+ * The start of the port range for `freePort()`. The range lies below the kernel's ephemeral ports, and
+ * contains no port that browsers block.
+ */
 const PORT_MIN = 11_000;
 const PORT_MAX = 32_767;
 const ATTEMPTS_MAX = 100;

@@ -13,13 +13,13 @@ export interface MeshPeer {
 export interface Mesh extends AsyncDisposable {
   /** Returns options for `createCluster()`. `peers` are the other nodes that form the cluster. */
   options(peers: readonly MeshPeer[]): Partial<ClusterOptions>;
-  /** Returns the same settings as command-line flags for `examples/node.ts`. */
+  /** Like `options()`, but returns command-line flags for `examples/node.ts`. */
   flags(peers: readonly MeshPeer[]): string[];
 }
 
 export interface MeshKind {
   readonly name: string;
-  /** Whether the nodes connect through a broker, which `npm test -- --without-brokers` does not provide. */
+  /** Whether the nodes connect through a broker. `npm test -- --without-brokers` skips these meshes. */
   readonly isBroker: boolean;
   open(): Promise<Mesh>;
 }

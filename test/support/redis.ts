@@ -8,7 +8,7 @@ const START_MS_MAX = 10_000;
 /** True in `npm test -- --without-brokers`. Tests that need a broker must then be skipped. */
 export const withoutBrokers: boolean = process.env["FLOTILLA_WITHOUT_BROKERS"] === "1";
 
-/** A server that only one test uses, so that test may stop it or inject faults. */
+/** A Redis server that belongs to a single test. The test may stop the server or inject faults. */
 export interface Redis extends AsyncDisposable {
   readonly url: string;
   /** The server's process. Restarting it loses all data. */

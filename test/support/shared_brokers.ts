@@ -1,8 +1,8 @@
 /**
- * A program for `npm test`: starts the brokers that its arguments name (`redis-server`, `rabbitmq-server`).
- * Tests share them unless they have to stop or break a broker. Prints, as one line of JSON, the environment
- * variables through which `someRedis()` and `someRabbitMq()` find the brokers. Stops the brokers when its
- * standard input ends.
+ * A program for `npm test`: starts the brokers given as arguments (`redis-server`, `rabbitmq-server`). Tests
+ * share these brokers; a test that stops or breaks a broker starts its own. Prints, as one line of JSON, the
+ * environment variables through which `someRedis()` and `someRabbitMq()` find the brokers. Stops the brokers
+ * when standard input ends.
  */
 import process from "node:process";
 import { someRabbitMq } from "./rabbitmq.ts";

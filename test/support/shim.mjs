@@ -209,7 +209,7 @@ export async function runFiles(files) {
     queue = [];
     current = newScope("", undefined, false);
     await import(file);
-    // `record` has already reported the failures.
+    // Errors can be ignored here, because each failed test has already been reported through `record()`.
     for (const run of queue) await run().catch(() => {});
   }
   process.exit(0);

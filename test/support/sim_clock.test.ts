@@ -3,7 +3,7 @@ import { sleep } from "../../src/lib/clock.ts";
 import { SimClock } from "./sim_clock.ts";
 
 describe("SimClock", () => {
-  test("a SimClock fires timers in the order in which they are due, and timers that are due at the same time in the order of their creation", async () => {
+  test("a SimClock fires timers in order of due time, and breaks ties by creation order", async () => {
     const clock = new SimClock();
     const fired: string[] = [];
     clock.timer(20, () => fired.push(`c at ${clock.now()}`));
@@ -90,7 +90,7 @@ describe("SimClock", () => {
     expect(ahead.wallTime()).toBe(1_000_000);
   });
 
-  test("a SimClock delays the timers of a paused view until it resumes, and then fires them in order", async () => {
+  test("a paused SimClock.view() fires its overdue timers only after resume(), in order", async () => {
     const clock = new SimClock();
     const stopped = clock.view();
     const log: string[] = [];

@@ -30,7 +30,7 @@ function nextMacrotask(): Promise<void> {
 }
 
 export class SimClock implements Clock {
-  /** The timers by the time at which they are due. `#instants` holds each of these times once. */
+  /** Maps a time to the timers that are due at that time. `#instants` is a heap of this map's keys. */
   readonly #due = new Map<number, Entry[]>();
   readonly #instants = new Heap<number>((a, b) => a < b);
   readonly #epochMs: number;

@@ -58,7 +58,7 @@ class SimKeeper implements Keeper, RecordKeeper {
 export interface SimRaftOptions extends Partial<RaftNodeOptions> {
   /** The nodeIds in the node's list of peers. Default: none. */
   readonly nodes?: readonly string[];
-  /** The nodeId of the witness, which may be this node itself. */
+  /** The nodeId of the witness. To make this node the witness, pass its own nodeId. */
   readonly witness?: string;
   /** Whether the node's storage survives a restart. */
   readonly disk?: boolean;

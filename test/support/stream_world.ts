@@ -60,8 +60,8 @@ export class StreamWorld {
   }
 
   /**
-   * Waits until all nodes know all clients, and remembers the number of timers for `expectNothingLeft()`.
-   * Call this after the clients have connected.
+   * Waits until all nodes know all clients. Then counts the timers of the idle cluster, as the baseline for
+   * `expectNothingLeft()`. Call this after the clients have connected.
    */
   async ready(): Promise<void> {
     await this.sim.clock.advance(3_000);

@@ -3,9 +3,9 @@ import net from "node:net";
 
 /** A fault of one connection. */
 export type Fault =
-  /** The proxy closes the connection to both ends with FIN. */
+  /** The proxy closes the connection by sending FIN to both ends. */
   | "cut"
-  /** The proxy closes the connection to both ends with RST. */
+  /** The proxy aborts the connection by sending RST to both ends. */
   | "reset"
   /** The proxy holds back all bytes for a while, in both directions. */
   | "stall"
@@ -49,8 +49,8 @@ class Connection {
   }
 
   /**
-   * `lastingMs` is the duration of temporary faults. One-way faults affect the client-to-server direction if
-   * `forwards` is true, and otherwise the opposite direction.
+   * Injects `fault` into this connection. A temporary fault lasts `lastingMs`. A one-way fault affects data
+   * to the server if `forwards` is true, and data to the client if it is false.
    */
   apply(fault: Fault, lastingMs: number, forwards: boolean): void {
     const [one, other] = forwards ? [this.#near, this.#far] : [this.#far, this.#near];

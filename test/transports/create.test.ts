@@ -9,7 +9,7 @@ const create = (settings: Partial<TransportSettings>) => {
   return createTransport({ transportType: "ws", nodes: [], channelName: "/cluster", ...settings }, context);
 };
 
-test("createTransport returns `transportType` itself if that is a transport", () => {
+test("createTransport accepts an existing transport as `transportType` and returns it unchanged", () => {
   const transport = create({});
   expect(create({ transportType: transport })).toBe(transport);
 });

@@ -92,7 +92,7 @@ async function pair(options: Partial<MemoryHubOptions> = {}) {
 }
 
 describe("MemoryHub", () => {
-  test("a MemoryHub reports nodes that start and stop", async () => {
+  test("a MemoryHub notifies a node when another node starts or stops", async () => {
     const clock = new SimClock();
     const hub = new MemoryHub({ clock, random: seededRandom(1) });
     const [a, b] = [hub.transport("a"), hub.transport("b")];
@@ -187,7 +187,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atB.take()]).toEqual([["seen b"], ["seen a", "a: healed"]]);
   });
 
-  test("a partition also applies to nodes that start later, and all nodes that it does not name form one group", async () => {
+  test("a node that starts during a partition is grouped with the other nodes that partition() did not list", async () => {
     const { clock, hub, a, atA } = await pair({ faults: {} });
     hub.partition([["a"]]);
     const c = hub.transport("c");
@@ -198,7 +198,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atC.take()]).toEqual([[], ["seen b"]]);
   });
 
-  test("if a new partition puts two separated nodes on the same side, a lossless hub delivers their packets in order", async () => {
+  test("a lossless hub keeps packets in order when a second partition() call reconnects two nodes", async () => {
     const { clock, hub, a, atB } = await pair({ features: ["lossless"], faults: {} });
     hub.partition([["a"], ["b"]]);
     a.send("b", utf8("first"));
@@ -274,7 +274,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atB.take()]).toEqual([["b: all", "b: made up"], ["a: unseen"]]);
   });
 
-  test("two nodes with the same nodeId both receive all packets for this nodeId, except those that they sent themselves", async () => {
+  test("a packet addressed to a duplicated nodeId reaches every node with that nodeId except the sender", async () => {
     const { clock, hub, b, a, atA } = await pair();
     const twin = hub.transport("a");
     const atTwin = new Recorder();

@@ -39,11 +39,11 @@ describe("parseNodeList", () => {
     ]);
   });
 
-  test("parseNodeList() rejects an entry without an address if the transport dials", () => {
+  test("parseNodeList() requires an address for each peer if the transport connects to peers directly", () => {
     expect(refusal(() => parse("b"))).toContain('"b": this transport dials, so the node needs an address');
   });
 
-  test("parseNodeList() skips entries with the nodeId of this node, with and without an address", () => {
+  test("parseNodeList() skips this node's own entries, whether or not they have an address", () => {
     expect(parse("ws://host:1/me", "me@host:1", "me", "ws://host:2/b")).toEqual([{
       nodeId: "b",
       url: "ws://host:2",

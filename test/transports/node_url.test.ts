@@ -59,7 +59,7 @@ async function startNode(
   }, { port, ...options });
 }
 
-test("with a clusterPort, nodes can connect only to that port, and clients only to the other port", async () => {
+test("if `clusterPort` is set, nodes can connect only to `clusterPort`, and clients only to `port`", async () => {
   await using a = await startNode("a", [], { clusterPort: 0 });
   const { port, clusterPort } = a.listener;
   const statuses = [[port, "/cluster"], [port, "/healthz"], [clusterPort, "/ws"], [clusterPort, "/api/stats"]]

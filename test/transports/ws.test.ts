@@ -27,7 +27,7 @@ transportConformance("ws in virtual time", {
 });
 
 describe("WsTransport", () => {
-  test("a WsTransport connects to all nodes when it knows the address of a single one", async () => {
+  test("a WsTransport discovers and connects to all nodes, given the address of one seed node", async () => {
     const cluster = new WsCluster();
     const seed = await cluster.node("seed");
     const others = await Promise.all(
@@ -72,7 +72,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(whole, 10_000);
   });
 
-  test("a WsTransport redials an unreachable node with a backoff of 100 ms to 5 s, and warns once after two seconds", async () => {
+  test("a WsTransport redials an unreachable node with a backoff of 100 ms to 5 s, logging only one warning", async () => {
     const cluster = new WsCluster();
     const warnings: string[] = [];
     const { clock, network } = cluster;
@@ -106,7 +106,7 @@ describe("WsTransport", () => {
     expect(cluster.network.dials.get(origin("b"))).toBe(2);
   });
 
-  test("a WsTransport closes and counts sockets whose peers do not prove their identity within 10 s", async () => {
+  test("a WsTransport closes a socket if the peer does not prove its identity within 10 s", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     const closes: number[] = [];
@@ -193,7 +193,7 @@ describe("WsTransport", () => {
     expect(closed).toBe(173);
   });
 
-  test("a WsTransport keeps using a verified path when outsiders claim the same nodeId, and keeps only four of their sockets", async () => {
+  test("a WsTransport keeps using a peer's verified path when attackers connect with that peer's nodeId", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     const b = await cluster.node("b", [{ url: origin("a") }]);
@@ -291,7 +291,7 @@ describe("WsTransport", () => {
     expect(late.send("anything")).toBe(false);
   });
 
-  test("a WsTransport declares the feature `private` and marks its paths as private only if the option `private` is set", async () => {
+  test("the option `private` makes a WsTransport declare itself and its paths private", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("b") }]);
     const b = await cluster.node("b", [], { private: true });

@@ -34,8 +34,8 @@ describe("WsTransport", () => {
     const nodeIds = ["a", "b", "c", "d"];
     const advertise = origin("127.0.0.1");
     const nodes = await Promise.all(
-      // Each node uses its own name for the shared address, so that the test can decide which node answers.
-      // At first, a and b reach each other, and so do c and d.
+      // Each node dials the shared address under a different host name, so that the test can choose which
+      // node answers. At first, a and b reach each other, and so do c and d.
       nodeIds.map((nodeId) => cluster.node(nodeId, [{ url: origin(`all-of-${nodeId}`) }], { advertise })),
     );
     const transports = nodes.map(({ transport }) => transport);
@@ -53,7 +53,7 @@ describe("WsTransport", () => {
     }
   });
 
-  test("a node finds other nodes at a shared address, even if it has reached only itself there at first", async () => {
+  test("a node finds its peers behind a load balancer, even if the balancer at first connects the node only to itself", async () => {
     const cluster = new WsCluster();
     // All nodes announce the address that they share.
     const options = { advertise: origin("all") };
@@ -70,7 +70,8 @@ describe("WsTransport", () => {
     const cluster = new WsCluster();
     const nodeIds = ["a", "b", "c", "d"];
     const nodes = await Promise.all(nodeIds.map((nodeId) => {
-      // The system tries a node's own address first, so a node that dials this name reaches only itself.
+      // Simulates an OS that always tries the node's own IP address first: dialling this host name connects
+      // the node to itself.
       const nodes = [{ url: origin(`all-for-${nodeId}`) }];
       return cluster.node(nodeId, nodes, { addressesOf: () => Promise.resolve(nodeIds) });
     }));
@@ -80,7 +81,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(whole, 20_000);
   });
 
-  test("stopping a WsTransport cancels the pending redial of a shared address", async () => {
+  test("stopping a WsTransport cancels the timer that redials a load-balanced address", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("all") }]);
     const b = await cluster.node("b");
@@ -94,7 +95,7 @@ describe("WsTransport", () => {
     expect(cluster.clock.timers).toBe(0);
   });
 
-  test("a WsTransport dials a configured address even if another node claims to be there", async () => {
+  test("a WsTransport keeps dialling a configured address even if a connected peer announces that address as its own", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("b") }]);
     await cluster.node("c", [{ url: origin("a") }], { advertise: origin("b") });
@@ -104,7 +105,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(() => a.joined("b", "c"), 8_000);
   });
 
-  test("listed() matches a configured address to the peer that announces it, even if the address cannot be dialled", async () => {
+  test("listed() reports the nodeId for an unreachable address when a peer announces that address as its own", async () => {
     const cluster = new WsCluster();
     cluster.network.silence(origin("b"));
     const a = await cluster.node("a", [{ url: origin("b") }]);
@@ -113,7 +114,7 @@ describe("WsTransport", () => {
     expect(a.transport.listed()).toEqual([{ entry: origin("b"), nodeId: "b" }]);
   });
 
-  test("a WsTransport warns once about a node that announces a loopback address or the transport's own address", async () => {
+  test("a WsTransport warns once about a peer that announces a loopback address or the local node's address", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     const b = await cluster.node("b", [{ url: origin("a") }], { advertise: "ws://127.0.0.1:8080" });
@@ -127,7 +128,7 @@ describe("WsTransport", () => {
     expect(ofA).toEqual([`a: ${warning} (ws://127.0.0.1:8080)`, `a: ${warning} (${origin("a")})`]);
   });
 
-  test("a WsTransport dials a learnt address only about once a minute if the node at that address never returns", async () => {
+  test("a WsTransport backs off to about one dial a minute if the node at a learnt address stays down", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("seed") }]);
     await cluster.node("seed");
@@ -161,7 +162,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(whole, 15_000);
   });
 
-  test("healthy nodes that dial each other at once log no warning", async () => {
+  test("healthy nodes that dial each other simultaneously log no warning", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("b") }]);
     const b = await cluster.node("b", [{ url: origin("a") }]);

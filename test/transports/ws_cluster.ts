@@ -47,7 +47,7 @@ export class WsCluster {
     return node;
   }
 
-  /** Makes `origin(name)` lead to each of `nodes` in turn, like a load balancer. */
+  /** Simulates a round-robin load balancer for `nodes` at the address `origin(name)`. */
   share(name: string, nodes: readonly WsTransport[]): void {
     let next = 0;
     this.network.listen(origin(name), (socket) => {
@@ -72,14 +72,17 @@ export class WsCluster {
   }
 }
 
-/** Confirms paths as the link layer does: the node with the lower nodeId chooses which path to use. */
+/**
+ * A test node with a `WsTransport` and a minimal stand-in for the link layer. As in the real link layer, the
+ * node with the lower nodeId chooses which path two nodes use.
+ */
 export class WsNode implements TransportSink {
   readonly nodeId: string;
   readonly transport: WsTransport;
   readonly paths: Map<string, Set<Path>> = new Map<string, Set<Path>>();
   readonly proven: Set<string> = new Set<string>();
   readonly lines: string[] = [];
-  /** If false, the node does not confirm paths. */
+  /** If false, the node ignores "prove" and "proven" packets and never calls `transport.confirm()`. */
   confirming = true;
 
   constructor(nodeId: string, transport: WsTransport) {

@@ -14,7 +14,7 @@ import { type AmqpClient, type Login, openAmqpClient } from "./amqp_client.ts";
 import type { OpenPipe } from "./amqp_pipe.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
-/** Clusters can share this exchange, because they use different routing keys. */
+/** The name of the AMQP exchange. Several clusters can share it, because each uses its own routing keys. */
 const EXCHANGE = "flotilla";
 /**
  * The message TTL at the broker. By the time a message expires, the links have retransmitted it or given up.
@@ -36,8 +36,8 @@ async function declare(
   channels: readonly string[],
 ): Promise<{ channel: AmqpChannel; queue: string }> {
   const channel = await client.channel();
-  // The default handler would report a channel error as a lost connection. Here it is enough that the pending
-  // call rejects, so that the caller can retry on a new channel.
+  // The default handler would report a channel error as a lost connection. With an empty handler, the error
+  // only rejects the pending call, and the caller can retry on a new channel.
   channel.onerror = () => {};
   await channel.exchangeDeclare(EXCHANGE, "direct", { durable: false, autoDelete: true });
   const { name: queue } = await channel.queueDeclare(

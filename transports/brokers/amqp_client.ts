@@ -21,7 +21,7 @@ const FRAME_BYTES_MAX = 131_072;
 const MESSAGE_HEAD_BYTES = 256;
 /** The maximum number of pooled buffers. Each can be about as large as the maximum frame size. */
 const SPARE_BUFFERS_MAX = 16;
-/** The interval of the broker's heartbeats, in seconds. The AMQP client library answers them. */
+/** How often the broker sends a heartbeat, in seconds. The AMQP client library answers each heartbeat. */
 const HEARTBEAT_S = 10;
 
 export interface Login {

@@ -9,7 +9,7 @@ export interface TcpEnd {
   readonly tls: boolean;
 }
 
-/** See `OpenPipe`. */
+/** Opens a TCP or TLS connection to the broker. Rejects if the attempt fails or `signal` aborts. */
 export function openTcpPipe(
   { host, port, tls }: TcpEnd,
   events: PipeEvents,

@@ -43,8 +43,8 @@ export interface Broker {
    */
   readonly silenceMs: number;
   /**
-   * The timeout, in milliseconds, for an echo to return or for the broker to accept a message. On timeout the
-   * node closes the connection.
+   * How many milliseconds the broker may take to accept a message, or to deliver a node's test message back
+   * to that node (see `silenceMs`). On timeout the node closes the connection.
    */
   readonly answerMs: number;
   /** Loads the client library. Rejects when its npm package is not installed. */

@@ -6,7 +6,10 @@ import { type Clock, every, type Timer } from "../../src/lib/clock.ts";
 import { jittered, type Random } from "../../src/lib/random.ts";
 import type { Broker } from "./contract.ts";
 
-/** Publishes an echo to `channel`, and calls `settled` when the broker has accepted or rejected it. */
+/**
+ * Publishes an echo (a test message) to `channel`. Calls `settled` when the broker has accepted or rejected
+ * the message.
+ */
 export type SendEcho = (channel: string, settled: () => void) => void;
 
 interface ChannelState {
@@ -17,8 +20,8 @@ interface ChannelState {
    */
   silenceMs: number;
   /**
-   * When the broker accepted or rejected the latest echo. Infinity while that echo is still being published.
-   * Reset to undefined when any message arrives on the channel.
+   * The time at which this node finished publishing the latest echo, successfully or not. Infinity while that
+   * echo is still being published. Any message that arrives on the channel resets this field to undefined.
    */
   echoSentAt: number | undefined;
   everReceived: boolean;
@@ -55,8 +58,8 @@ export class EchoCheck {
   }
 
   /**
-   * Sends an echo to every channel now, and another whenever a channel falls silent. Calls `inspect` at
-   * regular intervals.
+   * Publishes a test message (an echo) on every channel. After that, publishes an echo on any channel that
+   * falls silent. Calls `inspect` at regular intervals.
    */
   start(sendEcho: SendEcho, inspect: (now: number) => void): void {
     const periodMs = Math.min(this.#limits.silenceMs, this.#limits.answerMs) / 4;
@@ -64,8 +67,8 @@ export class EchoCheck {
     for (const [channel, state] of this.#channels) this.#test(channel, state, sendEcho);
     this.#ticker = every(this.#clock, periodMs, () => {
       const now = this.#clock.now();
-      // If this process was suspended, missing messages are not the broker's fault, so test all channels
-      // again.
+      // If this process was suspended, a channel's silence does not mean that the broker has failed. In that
+      // case, sends a new echo on every channel and skips `inspect()`.
       const wasPaused = now - checkedAt > periodMs * 3;
       checkedAt = now;
       for (const [channel, state] of this.#channels) {

@@ -14,7 +14,11 @@ export interface HybridTransportOptions extends BrokerOptions {
   readonly rabbitMqUrl: string;
 }
 
-/** @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`). */
+/**
+ * Creates a transport that discovers nodes through Redis and sends packets through RabbitMQ.
+ *
+ * @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`).
+ */
 export function hybridTransport(
   { redisUrl, rabbitMqUrl, ...options }: HybridTransportOptions,
   context: TransportContext,

@@ -30,7 +30,7 @@ export interface Introduction {
   readonly instance: Bytes;
   /** Whether the receivers should introduce themselves in return. */
   readonly asks: boolean;
-  /** An optional link-layer packet, piggybacked on the introduction. */
+  /** An optional link-layer packet that travels in the same broker message. */
   readonly packet?: Bytes | undefined;
 }
 
@@ -65,7 +65,10 @@ export class BrokerKeys {
     return channelOf(await this.#name("discovery"));
   }
 
-  /** Encrypts an introduction with AES-GCM and returns the message to publish. */
+  /**
+   * Encrypts an `Introduction`, with which a node announces itself, using AES-GCM. Returns the message to
+   * publish.
+   */
   async encryptIntroduction(sender: Bytes, introduction: Introduction, random: Random): Promise<Bytes> {
     const { nodeId, instance, asks, packet } = introduction;
     const header = headerOf(KIND.introduction, sender);
@@ -86,8 +89,8 @@ export class BrokerKeys {
   }
 
   /**
-   * Returns undefined if the message was not encrypted with this cluster's key, or if any part of it was
-   * altered, including the sender's address.
+   * Decrypts the message with which a node introduces itself. Returns undefined if the message was not
+   * encrypted with this cluster's key, or if the message or its sender's address was altered.
    */
   async decryptIntroduction(message: Bytes): Promise<Introduction | undefined> {
     const additionalData = message.subarray(0, HEADER_BYTES);

@@ -1,10 +1,16 @@
-/** The nodes that have introduced themselves over a broker, and their channels. */
+/** Tracks the peers discovered through a broker, and the broker channel to which each peer subscribes. */
 
-/** The maximum number of known nodes. The least recently introduced node is evicted first. */
+/**
+ * The maximum number of peers to remember. Beyond that, the peer that has gone longest without introducing
+ * itself is evicted.
+ */
 const PEERS_MAX = 4_096;
 
 export class BrokerPeers {
-  /** The nodeIds by channel, least recently introduced first. */
+  /**
+   * Maps each peer's broker channel to its nodeId. Ordered by when each peer last announced itself, oldest
+   * first.
+   */
   readonly #nodeIds = new Map<string, string>();
   readonly #channels = new Map<string, string>();
 
@@ -22,7 +28,7 @@ export class BrokerPeers {
     return this.#nodeIds.get(channel);
   }
 
-  /** Remembers that `nodeId` has introduced itself and subscribes to `channel`. */
+  /** Records that the node `nodeId` listens on `channel`. */
   introduce(nodeId: string, channel: string): void {
     this.#nodeIds.delete(channel);
     this.#nodeIds.set(channel, nodeId);
@@ -30,8 +36,8 @@ export class BrokerPeers {
     if (this.#nodeIds.size <= PEERS_MAX) return;
     for (const [oldChannel, oldNodeId] of this.#nodeIds) {
       this.#nodeIds.delete(oldChannel);
-      // A node moves to a new channel when its secret changes. Evicting the old channel must not remove the
-      // new one.
+      // If the evicted channel's node has changed its secret, `#channels` already maps that node to a newer
+      // channel. That entry must stay.
       if (this.#channels.get(oldNodeId) === oldChannel) this.#channels.delete(oldNodeId);
       break;
     }

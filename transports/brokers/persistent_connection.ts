@@ -47,7 +47,10 @@ export interface PersistentConnectionOptions {
   readonly echo: Bytes;
   /** Called after each successful connection attempt, once all subscriptions are active. */
   opened(): void;
-  /** Called for each message on the channels, echoes included. `message` is only valid during the call. */
+  /**
+   * Called for each message on a subscribed channel, including this node's own `echo`. `message` is only
+   * valid during the call.
+   */
   message(channel: string, message: Uint8Array): void;
   /** Called for each dropped message, except those that are still pending when a connection ends. */
   dropped(why: SendFailure): void;

@@ -21,7 +21,10 @@ export interface RabbitMqTransportOptions extends BrokerOptions {
   readonly url: string;
 }
 
-/** @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`). */
+/**
+ * Creates a transport through which nodes discover each other and exchange packets over RabbitMQ.
+ * @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`).
+ */
 export function rabbitMqTransport(
   options: RabbitMqTransportOptions,
   context: TransportContext,
@@ -30,7 +33,11 @@ export function rabbitMqTransport(
   return new BrokerTransport({ name: "rabbitmq", discovers: broker, carries: broker }, options, context);
 }
 
-/** @throws FlotillaError `invalid-option` for an invalid URL. */
+/**
+ * Creates a `Broker` for the RabbitMQ server at the URL `text`.
+ *
+ * @throws FlotillaError `invalid-option` for an invalid URL.
+ */
 export function rabbitMqBroker(text: string): Broker {
   const url = URL.parse(text);
   if (url === null || url.hostname === "") throw invalidUrl(`must be ${FORMS}`);

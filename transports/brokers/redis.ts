@@ -20,13 +20,21 @@ export interface RedisTransportOptions extends BrokerOptions {
   readonly url: string;
 }
 
-/** @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`). */
+/**
+ * Creates a transport that connects nodes through Redis.
+ *
+ * @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`).
+ */
 export function redisTransport(options: RedisTransportOptions, context: TransportContext): BrokerTransport {
   const broker = redisBroker(options.url);
   return new BrokerTransport({ name: "redis", discovers: broker, carries: broker }, options, context);
 }
 
-/** @throws FlotillaError `invalid-option` for an invalid URL. */
+/**
+ * Returns a `Broker` for the Redis URL in `text`. Does not connect yet.
+ *
+ * @throws FlotillaError `invalid-option` for an invalid URL.
+ */
 export function redisBroker(text: string): Broker {
   const url = URL.parse(text);
   if (url === null || url.hostname === "") throw invalidUrl(`must be ${FORMS}`);
@@ -53,7 +61,8 @@ export function redisBroker(text: string): Broker {
       return {
         ...DEFAULT_LIMITS,
         address,
-        // Hosted Redis is billed per command, so test idle subscriptions less often.
+        // Hosted Redis is billed per command, so the node checks idle subscriptions less often than by
+        // default.
         silenceMs: 5_000,
         answerMs: 4_000,
         load: loadUpstash,

@@ -49,8 +49,8 @@ export async function openRedisHttp(
     enableTelemetry: false,
     enableAutoPipelining: false,
     readYourWrites: false,
-    // A request that failed may still have been executed, so it must not be repeated. With `retry: false`, the
-    // package would still try a second time.
+    // Disables retries, because Redis may have executed a request that failed. `retry: false` would not work:
+    // with that setting, the package retries once.
     retry: { retries: 0 },
     // `signal` must be a function. Given a plain AbortSignal, the package would report an aborted request as
     // successful.

@@ -1,4 +1,4 @@
-/** Reads server-sent events that consist of one line of data, as Redis over HTTP sends them. */
+/** Reads the server-sent events of Redis over HTTP. Supports only events with a single data line. */
 
 /** The maximum line length, in UTF-16 code units. Messages between nodes are shorter. */
 const LINE_LENGTH_MAX = 1_048_576;
@@ -15,7 +15,8 @@ export async function readEvents(
 ): Promise<boolean> {
   const reader = body.getReader();
   const end = (): Promise<void> => reader.cancel().catch(() => undefined);
-  // Do not rely on the signal of `fetch`: on Deno 2.9.5 it may not end the body after a garbage collection.
+  // Cancels the reader on abort. Passing the signal to `fetch` is not enough: on Deno 2.9.5, an abort may
+  // leave the response body open if a garbage collection has run.
   signal?.addEventListener("abort", end, { once: true });
   if (signal?.aborted === true) void end();
   const decoder = new TextDecoder();

@@ -33,8 +33,8 @@ import { PersistentConnection, type SendFailure } from "./persistent_connection.
 import { RateLimitByKey } from "./rate_limit.ts";
 
 /**
- * The maximum number of introductions that a node decrypts per second. Without a limit, outsiders could
- * exhaust the CPU by replaying recorded introductions.
+ * The maximum number of introductions (messages in which other nodes announce themselves) that a node
+ * decrypts per second. Without a limit, outsiders could exhaust the CPU by replaying recorded introductions.
  */
 const DECRYPTIONS_PER_SECOND_MAX = 1_024;
 /**
@@ -46,8 +46,9 @@ const ANSWERS_EACH_MAX = 4;
 /** How long the other nodes may take to answer this node's first introduction. */
 const DISCOVERY_MS_MAX = 500;
 /**
- * Shortens discovery once a node has answered, because all nodes answer at about the same time. If the first
- * answer took t ms, this node waits another t + `DISCOVERY_MS_MORE` ms for the rest.
+ * The margin for late answers during discovery. If the first peer answers after t ms, this node waits at most
+ * another t + `DISCOVERY_MS_MORE` ms for the other peers. That is enough because all peers answer at about
+ * the same time.
  */
 const DISCOVERY_MS_MORE = 20;
 
@@ -62,7 +63,7 @@ export type BrokerDrop =
   | "too-large"
   /** An introduction that was not encrypted by a node of this cluster. */
   | "forged"
-  /** An introduction that was not decrypted, because of `DECRYPTIONS_PER_SECOND_MAX`. */
+  /** An introduction that was dropped unread, because the node had reached `DECRYPTIONS_PER_SECOND_MAX`. */
   | "flood"
   /** An introduction or packet from another process that uses this node's id. */
   | "own-id";
@@ -77,15 +78,15 @@ export interface BrokerOptions {
 }
 
 /**
- * The brokers of a transport. If `discovers` and `carries` are the same object, the transport opens a single
- * connection.
+ * The brokers that a transport uses for discovery and for messages to single nodes. If one `Broker` object
+ * has both roles, the transport opens a single connection.
  */
 export interface Brokers {
   /** The transport's name, for logs and stats. */
   readonly name: string;
   /**
-   * The broker for the discovery channel. If only this broker fails, nodes that know each other still
-   * exchange packets.
+   * The broker for the discovery channel. Nodes that already know each other do not need it to exchange
+   * packets.
    */
   readonly discovers: Broker;
   /** The broker for messages addressed to a single node. */
@@ -132,10 +133,14 @@ export class BrokerTransport implements ClusterTransport {
   readonly #answerLimit = new RateLimitByKey(ANSWERED_PER_SECOND_MAX, ANSWERS_EACH_MAX);
   readonly #decryptionLimit = new RateLimitByKey(1, DECRYPTIONS_PER_SECOND_MAX);
   /**
-   * The latest broadcast and its encrypted message. When the links repeat a broadcast, the message is reused.
+   * The last broadcast packet and its encrypted form. If the link layer broadcasts the same packet again, the
+   * encrypted form is reused.
    */
   #lastBroadcast: { readonly packet: Bytes; readonly message: Promise<Bytes> } | undefined;
-  /** This node's identities, one for each secret that it accepts. Empty until this node starts. */
+  /**
+   * This node's keys, address and broker channels: one set for each secret that the node accepts. Empty until
+   * the node starts.
+   */
   #identities: readonly Identity[] = [];
   #carrying: PersistentConnection | undefined;
   /** The connection for the discovery channel. With a single broker, the same object as `#carrying`. */
@@ -143,9 +148,11 @@ export class BrokerTransport implements ClusterTransport {
   #sink: TransportSink | undefined;
   #state: "new" | "running" | "stopped" = "new";
   #ownIdLogged = false;
-  /** When this node first introduced itself, in `Clock.now()` milliseconds. */
+  /**
+   * When this node first announced itself to other nodes through the broker, in `Clock.now()` milliseconds.
+   */
   #introducedAt: number | undefined;
-  /** The end of discovery: the time by which every node running at `#introducedAt` should have answered. */
+  /** When discovery ends. By then, all running nodes should have answered this node's first introduction. */
   #discoveredAt = Infinity;
 
   /** @throws FlotillaError `invalid-option` without a secret, unless `dev` is set. */
@@ -240,7 +247,7 @@ export class BrokerTransport implements ClusterTransport {
     return { ...this.#dropped, "brokers-away": away };
   }
 
-  /** Does nothing, because a broker has no separate paths to the nodes. */
+  /** Does nothing. All packets go through the broker, so this transport has no paths to choose between. */
   confirm(): void {}
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -292,9 +299,11 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   #introduceSelf({ discoveryChannel, question, answer }: Identity): void {
-    // With two brokers, wait until both are connected. Otherwise, this node would miss the answers.
+    // With two brokers, waits until both are connected. Peers answer the introduction, and this node would
+    // miss answers that are sent through a broker to which it is not connected yet.
     if (![...this.#connections].every(({ isOpen }) => isOpen)) return;
-    // After a reconnect, this node still knows the others, so they need not answer.
+    // Asks the other nodes to introduce themselves only if this node knows none of them. After a reconnect,
+    // it usually knows them already.
     this.#discovering?.publish(discoveryChannel, this.#peers.size === 0 ? question : answer);
     if (this.#introducedAt !== undefined) return;
     this.#introducedAt = this.#context.clock.now();

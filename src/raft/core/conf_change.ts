@@ -24,7 +24,7 @@ export function changeConfiguration(current: Configuration, change: ConfChange):
   return enterJoint(current, change.transition !== "explicit", change.steps);
 }
 
-/** Whether the change leaves a joint configuration. Such a change has the transition `auto` and no steps. */
+/** Whether the change ends a joint configuration. Such a change has the transition `auto` and no steps. */
 export function leavesJoint(change: ConfChange): boolean {
   return change.transition === "auto" && change.steps.length === 0;
 }

@@ -3,8 +3,8 @@ import { type JointVoters, voterIds } from "./quorum.ts";
 import type { ConfState, RaftId } from "./types.ts";
 
 /**
- * A member is never both learner and voter. An outgoing voter that is to become a learner is listed in
- * `learnersNext` until the joint configuration is left.
+ * The voters and learners of a cluster. A member is never both. So while a joint configuration demotes a
+ * voter to a learner, that voter is listed in `learnersNext`, not in `learners`.
  */
 export interface Configuration {
   readonly voters: JointVoters;

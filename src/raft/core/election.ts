@@ -47,8 +47,8 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
 
 /**
  * Grants or refuses a vote. Learners also vote, because a learner may have been promoted to voter without
- * knowing it yet. (The thesis, 4.2.1, has the same rule for servers that are not in their own
- * configuration.)
+ * knowing it yet. (Likewise, in the thesis, 4.2.1, a server votes even if its configuration does not list it
+ * as a member.)
  */
 export function handleVoteRequest(raft: Raft, message: VoteMessage): StepResult {
   const { type, from, term, index, logTerm } = message;
@@ -88,12 +88,12 @@ export function refuseOrGrant(
 }
 
 /**
- * Learns a commit index from a request for a vote or from a refusal. An entry that is committed on one member
- * is committed everywhere, so the term of the message does not matter.
+ * Advances the commit index to the one in a vote request or a vote rejection. An entry that is committed on
+ * one member is committed everywhere, so the term of the message does not matter.
  *
- * Without the commit index in requests, a cluster could be stuck. Example: a new voter has the longest log,
- * so it refuses to vote for others. It does not campaign either, because it does not know yet that its own
- * promotion to voter is committed.
+ * If vote requests did not carry the commit index, a cluster could stay without a leader. Example: a new
+ * voter has the longest log, so it refuses to vote for others. It does not campaign either, because it does
+ * not know yet that its own promotion to voter is committed.
  */
 export function learnCommit(raft: Raft, { commit, commitTerm }: VoteMessage | VoteResponse): void {
   if (commit > 0 && raft.log.matches(commit, commitTerm)) raft.log.commitTo(commit);

@@ -104,8 +104,8 @@ function handleAppend(raft: Raft, message: AppendMessage): StepResult {
     acknowledge(raft, message, last);
     return "taken";
   }
-  // Up to `index`, the leader's log has no term above `logTerm`. Entries of higher terms in this log cannot
-  // match, so the rejection tells the leader to retry from before those entries.
+  // The leader's entries up to `index` all have a term of at most `logTerm`. So if this follower has entries
+  // with higher terms in that range, they cannot match. The hint lets the leader skip them when it retries.
   const { index: hint, term: hintTerm } = raft.log.lastNotAfter(Math.min(index, raft.log.lastIndex), logTerm);
   raft.send({
     type: "append-response",

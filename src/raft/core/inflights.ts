@@ -21,8 +21,8 @@ export class Inflights {
   }
 
   /**
-   * Whether a limit is reached, so that no further message may be sent. The last message may exceed the byte
-   * limit. Otherwise a message larger than the limit could never be sent.
+   * Whether the message limit or the byte limit is reached. If so, no further message may be sent. The size
+   * of the next message is not checked, so even a message larger than the byte limit can be sent.
    */
   get full(): boolean {
     return this.#sent.size >= this.#messagesMax || this.#bytes >= this.#bytesMax;

@@ -159,9 +159,9 @@ export function transferLeader(raft: Raft, transferee: RaftId): StepResult {
 }
 
 function sendTimeoutNow(raft: Raft, to: RaftId): void {
-  // The member `to` campaigns as soon as it gets this message, even if this leader still has a lease. The
-  // message may arrive long after the transfer was given up. So this leader uses no lease for the rest of its
-  // term.
+  // This message lets the member `to` win an election before this leader's lease has expired. The message may
+  // arrive at any later time, even after the transfer was given up. So this leader cannot rely on a lease for
+  // the rest of its term.
   raft.leaseGivenAway = true;
   raft.send({ type: "timeout-now", from: raft.id, to, term: raft.term });
 }

@@ -7,7 +7,7 @@ import type { Storage } from "./storage.ts";
 import type { Entry, Snapshot } from "./types.ts";
 import { Unstable } from "./unstable.ts";
 
-/** Always true: applied ≤ applying ≤ committed ≤ lastIndex. */
+/** A member's log. Invariant: applied ≤ applying ≤ committed ≤ lastIndex. */
 export class RaftLog {
   readonly unstable: Unstable;
   readonly #storage: Storage;
@@ -163,14 +163,17 @@ export class RaftLog {
     return !this.#applyingPaused && this.unstable.snapshot === undefined && this.#applying < this.committed;
   }
 
-  /** Records that `entries`, the last result of `nextCommitted()`, were handed out. */
+  /**
+   * Records that `entries` were handed to the state machine. They must be the latest result of
+   * `nextCommitted()`.
+   */
   acceptApplying(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
     this.#applying = last.index;
     this.#applyingBytes += entryBytesOf(entries);
-    // Pauses at the byte limit. If `entries` ends before the commit index, the next entry did not fit, which
-    // also counts as reaching the limit.
+    // Stops handing out entries to apply when the byte limit is reached. If `entries` ends before the commit
+    // index, the next entry did not fit, which also counts as reaching the limit.
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax || last.index < this.committed;
   }
 
@@ -191,8 +194,8 @@ export class RaftLog {
   }
 
   /**
-   * Marks all configuration changes in the log as committed, except the last one. A leader appends a change
-   * only after the previous one was committed (thesis, 4.1).
+   * Marks all configuration changes in the log as committed, except the last one. This is safe because a
+   * leader appends a change only after the previous change is committed (thesis, 4.1).
    */
   commitFollowedConfChanges(): void {
     let last = 0;

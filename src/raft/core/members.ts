@@ -6,7 +6,7 @@ import { releaseReads } from "./read_index.ts";
 import { appendProposals, broadcastAppend, maybeCommit, maybeSendAppend } from "./replication.ts";
 import { type ConfChange, type ConfState, NO_ID, type Snapshot } from "./types.ts";
 
-/** The change that leaves a joint configuration. */
+/** The membership change that ends a joint configuration. */
 export const LEAVE_JOINT: ConfChange = { transition: "auto", steps: [], context: new Uint8Array() };
 
 /**
@@ -27,8 +27,8 @@ export function whyNotPropose(raft: Raft, change: ConfChange): string | undefine
 }
 
 /**
- * Records that the application has applied everything up to `index`. `bytes`: the size of the entries that
- * are now applied.
+ * Records that the application has applied all entries up to `index`. `bytes` is the total size of the newly
+ * applied entries.
  */
 export function appliedTo(raft: Raft, index: number, bytes: number): void {
   raft.log.appliedTo(index, bytes);
@@ -49,8 +49,8 @@ export function leaveJointIfDue(raft: Raft): void {
 
 /**
  * Replaces the log and the configuration with those of a leader's snapshot. Returns false if the snapshot is
- * not needed or cannot be used. The snapshot's configuration may lack this member, because the entry that
- * adds it may come after the snapshot.
+ * not needed or cannot be used. This member need not be in the snapshot's configuration, because the member
+ * may have been added after the snapshot was taken.
  */
 export function restore(raft: Raft, snapshot: Snapshot): boolean {
   // Ignores the snapshot while entries are being applied, because one of them could overwrite the snapshot's

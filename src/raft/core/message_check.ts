@@ -98,8 +98,8 @@ function isTip(index: number, term: number): boolean {
 }
 
 /**
- * Whether a leader of `term` can have `entries` in its log, directly after the entry at `index`. The indexes
- * must have no gaps, and the terms must never decrease.
+ * Whether `entries` can directly follow the entry at `index`. Their indexes must have no gaps. Their terms
+ * must never decrease, and must lie between `logTerm` and the leader's `term`.
  */
 function areConsecutive(entries: readonly Entry[], index: number, logTerm: number, term: number): boolean {
   let nextIndex = index + 1, lowest = Math.max(1, logTerm);

@@ -47,8 +47,8 @@ export interface RaftOptions {
    */
   readonly preVote?: boolean;
   /**
-   * Whether a leader steps down when no quorum responds, and whether followers ignore other candidates while
-   * they get messages from their leader (thesis, 6.2 and 4.2.3). Default true.
+   * Enables two rules (thesis, 6.2 and 4.2.3). A leader steps down when no quorum responds. A follower
+   * ignores candidates while it gets messages from its leader. Default true.
    */
   readonly checkQuorum?: boolean;
   /**

@@ -29,8 +29,8 @@ export class Progress {
    */
   recentActive: boolean;
   /**
-   * Whether a probe is in flight or the window is full. If so, the leader sends no entries until the member
-   * answers a heartbeat or acknowledges new entries.
+   * True while a probe is in flight or the window of unacknowledged appends is full. The leader then sends no
+   * entries until the member answers a heartbeat or acknowledges new entries.
    */
   paused = false;
   readonly inflights: Inflights;

@@ -15,8 +15,8 @@ export type VoteResult = "won" | "lost" | "pending";
 export type AckedIndex = (id: RaftId) => number | undefined;
 
 /**
- * The highest index that a majority of `voters` has acknowledged. Infinity if there are no voters: a
- * configuration that is not joint has one empty set, which must not limit the other set.
+ * Returns the highest index that a majority of `voters` has acknowledged. Returns Infinity for an empty set,
+ * so that `jointIndex()` ignores the empty outgoing set of a non-joint configuration.
  */
 export function majorityIndex(voters: Voters, acked: AckedIndex): number {
   if (voters.size === 0) return Infinity;
@@ -26,7 +26,10 @@ export function majorityIndex(voters: Voters, acked: AckedIndex): number {
   return indexes[voters.size >> 1] ?? 0;
 }
 
-/** The highest index that majorities of both sets have acknowledged. */
+/**
+ * The highest index that a majority of the incoming voters and a majority of the outgoing voters have
+ * acknowledged.
+ */
 export function jointIndex(voters: JointVoters, acked: AckedIndex): number {
   return Math.min(majorityIndex(voters.incoming, acked), majorityIndex(voters.outgoing, acked));
 }
@@ -56,7 +59,7 @@ export function jointVote(voters: JointVoters, votes: ReadonlyMap<RaftId, boolea
   return incoming === "lost" || outgoing === "lost" ? "lost" : "pending";
 }
 
-/** The voters of both sets, in ascending order. */
+/** Returns the union of the incoming and outgoing voters of a joint configuration, in ascending order. */
 export function voterIds(voters: JointVoters): RaftId[] {
   return [...new Set([...voters.incoming, ...voters.outgoing])].sort((a, b) => a - b);
 }

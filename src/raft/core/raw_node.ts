@@ -1,6 +1,6 @@
 /**
- * The only entry point of the core. Ticks, calls and messages go in; what to persist, send and apply comes
- * out.
+ * The only entry point of the Raft core. The inputs are ticks, method calls and messages. The output is a
+ * `Ready`, which lists the state to persist, the messages to send and the entries to apply.
  */
 import { FlotillaError } from "../../lib/errors.ts";
 import { type Campaign, hup, tickElection } from "./election.ts";
@@ -80,8 +80,8 @@ export class RawNode {
   }
 
   /**
-   * Proposes a configuration change. If it is not allowed when the leader receives it, the leader appends an
-   * empty entry instead.
+   * Proposes a configuration change. A leader that cannot allow the change appends an empty entry in its
+   * place.
    */
   proposeConfChange(change: ConfChange): StepResult {
     return this.#propose([{ type: "conf-change", change }]);

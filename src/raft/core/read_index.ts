@@ -1,4 +1,7 @@
-/** Answers reads as soon as a round of heartbeats or a lease proves that this node is the leader. */
+/**
+ * Linearizable reads. The leader answers a read once a round of heartbeats or a lease proves that it still
+ * leads.
+ */
 import { jointVote } from "./quorum.ts";
 import type { Raft } from "./raft.ts";
 import type { WaitingRead } from "./reads.ts";
@@ -27,8 +30,8 @@ function openRead(raft: Raft, read: WaitingRead): void {
 }
 
 /**
- * Whether a quorum answered so recently that its members cannot have elected another leader yet (thesis,
- * 6.4.1). Always false once this leader has told a successor to campaign.
+ * Whether this leader holds a lease: a quorum has answered so recently that no other leader can have been
+ * elected yet (thesis, 6.4.1). Always false once this leader has told a successor to campaign.
  */
 function hasLease(raft: Raft): boolean {
   if (raft.options.leaseTicks === 0 || raft.leaseGivenAway) return false;

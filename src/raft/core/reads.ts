@@ -64,7 +64,7 @@ export class ReadRounds {
     return early;
   }
 
-  /** Adds a read, which waits for answers to the latest round. */
+  /** Queues a read until a quorum has acknowledged the latest round of heartbeats. */
   add(read: WaitingRead, index: number): void {
     this.#open.pushBack({ ...read, index, round: this.#round });
   }

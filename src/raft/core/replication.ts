@@ -52,8 +52,8 @@ export function maybeSendAppend(raft: Raft, to: RaftId, sendIfEmpty: boolean): b
   const index = progress.next - 1;
   const logTerm = raft.log.term(index);
   if (logTerm === undefined) return sendSnapshot(raft, to, progress);
-  // At the in-flight limit, only an empty append may be sent. It detects loss: the follower rejects it if
-  // earlier appends did not arrive.
+  // At the in-flight limit, the leader may only send an append without entries. If earlier appends were lost,
+  // the follower rejects the empty one, and so the leader learns of the loss.
   const mayCarry = progress.state !== "replicate" || !progress.inflights.full;
   const entries = mayCarry ? raft.log.entries(progress.next, raft.options.messageBytesMax) : [];
   if (entries === undefined) return sendSnapshot(raft, to, progress);

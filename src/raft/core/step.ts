@@ -45,8 +45,8 @@ function meetHigherTerm(raft: Raft, message: Message): boolean {
       if (type === "vote") raft.becomeFollower(term, NO_ID);
       return true;
     case "pre-vote-response":
-      // A granted pre-vote carries the next term, which this member proposed. This member enters that term
-      // only when a quorum has granted the pre-vote.
+      // A response that grants a pre-vote carries the term in which this member wants to campaign. This
+      // member enters that term only when a quorum has granted the pre-vote.
       if (message.reject) raft.becomeFollower(term, NO_ID);
       return true;
     case "append":

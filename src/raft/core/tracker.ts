@@ -1,4 +1,4 @@
-/** The configuration in force, the progress of each member in it, and the votes of one election. */
+/** Tracks the current configuration, each member's replication progress, and the votes of an election. */
 import type { Changed } from "./conf_change.ts";
 import { type Configuration, EMPTY_CONFIGURATION, memberIds } from "./configuration.ts";
 import { type InflightLimits, Progress } from "./progress.ts";

@@ -26,7 +26,7 @@ export type ConfOperation = "add-voter" | "add-learner" | "remove" | "update";
 
 export interface ConfStep {
   readonly operation: ConfOperation;
-  /** The member to change. If 0, the step does nothing. */
+  /** The id of the member that the operation applies to. A step with id 0 does nothing. */
   readonly id: RaftId;
 }
 
@@ -173,8 +173,8 @@ export interface VoteResponse extends Envelope {
   readonly type: "vote-response" | "pre-vote-response";
   readonly reject: boolean;
   /**
-   * The responder's commit index and the term of that entry. Both are 0 unless the responder rejects the
-   * request and cannot become leader itself.
+   * The responder's commit index and the term of that entry. A responder that cannot become leader sets these
+   * fields when it refuses its vote. In all other responses, both are 0.
    */
   readonly commit: number;
   readonly commitTerm: number;

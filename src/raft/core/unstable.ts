@@ -1,9 +1,11 @@
-/** The end of the log that is not in storage yet: a snapshot, if one was received, and entries. */
+/**
+ * The newest part of the log, which is not in storage yet: entries, and possibly a snapshot from the leader.
+ */
 import type { Entry, Snapshot } from "./types.ts";
 
 /**
- * Entries stay here until they are reported as written. If storage already has entries from index `#offset`
- * on, the next write replaces them.
+ * Holds log entries until storage has written them. If storage already has entries from index `#offset` on,
+ * the next write overwrites those stored entries.
  */
 export class Unstable {
   #snapshot: Snapshot | undefined;

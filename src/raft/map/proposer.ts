@@ -31,8 +31,7 @@ interface Pending {
   payload: Bytes;
   session: number;
   /**
-   * The time of the first proposal, in ms. Undefined until Raft accepts the command; before that, the command
-   * cannot be in any log.
+   * When Raft first accepted a proposal of this command, in ms. While undefined, the command is in no log.
    */
   firstProposedAt: number | undefined;
   /** When the command was last proposed; -Infinity if it must be proposed as soon as possible. */
@@ -44,7 +43,7 @@ export class Proposer {
   readonly #waits: Waits;
   /** The commands that have no result yet, by sequence, in ascending order. */
   readonly #pending = new Map<number, Pending>();
-  /** Commands to propose as soon as possible, in ascending order of sequence. */
+  /** Commands to propose as soon as possible, lowest sequence number first. */
   #due: Pending[] = [];
   #inFlightBytes = 0;
   #session: number;
@@ -69,8 +68,8 @@ export class Proposer {
     const sequence = this.#sequence + 1, session = this.#session;
     const payload = this.#encode(sequence, command);
     const [oldest = sequence] = this.#pending.keys();
-    // The state remembers only the latest results of each session. One more command could make the state
-    // forget a result that this node has not received yet.
+    // The replicated state keeps only the latest results of each session. One more command could evict a
+    // result that this node has not received yet.
     if (sequence - oldest >= RESULTS_PER_SESSION_MAX) {
       throw this.#waits.error(
         "backpressure",

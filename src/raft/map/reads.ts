@@ -16,7 +16,7 @@ const READS_MAX = 16_384;
 /** The reads of one turn of the event loop. They share one request to the leader. */
 interface Round {
   readonly reads: readonly Wait<void>[];
-  /** When the leader was last asked; -Infinity if it must be asked as soon as possible. */
+  /** When the request was last sent to the leader; -Infinity if it must be sent as soon as possible. */
   askedAt: number;
 }
 
@@ -27,11 +27,13 @@ export class Reads {
   #fresh: Wait<void>[] = [];
   /** Reads awaiting the leader's response, keyed by request id (`context`). */
   readonly #asked = new Map<number, Round>();
-  /** Reads that wait until this node has applied `index`. */
+  /**
+   * Reads that the leader has confirmed. Each group waits until this node has applied the log up to `index`.
+   */
   #confirmed: { readonly index: number; readonly reads: readonly Wait<void>[] }[] = [];
   /**
-   * The id (`context`) of the latest request. It starts at a random number, because the leader may still
-   * answer requests sent before this node restarted.
+   * The id (`context`) of the latest request. Ids start at a random number, so that a late answer to a
+   * request from before a restart is not mistaken for the answer to a new request.
    */
   #lastContext: number;
 
@@ -70,9 +72,9 @@ export class Reads {
   }
 
   /**
-   * Resends requests that the leader has not answered within `afterMs` ms. A retry keeps its request id
-   * (`context`), so a late answer to the original also counts. This is safe because the original was sent
-   * after the reads began.
+   * Resends each request that the leader has not answered within `afterMs` ms. A retry reuses the request id
+   * (`context`), so a late answer to the first attempt is accepted too. That answer cannot be stale, because
+   * all reads in the request began before the first attempt.
    */
   retry(afterMs: number): void {
     const now = this.#context.clock.now(), before = now - afterMs;
@@ -83,7 +85,10 @@ export class Reads {
     this.flush();
   }
 
-  /** Called when the leader has answered the request `context` with its commit index. */
+  /**
+   * Called when the leader has answered a read request. `context` identifies the request, and `index` is the
+   * leader's commit index.
+   */
   readable(context: number, index: number): void {
     const round = this.#asked.get(context);
     if (round === undefined) return;

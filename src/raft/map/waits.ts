@@ -1,6 +1,6 @@
 /**
- * Calls that wait for an answer. Each ends once: with its answer, at its deadline, or when its caller aborts
- * it.
+ * Tracks pending calls. A call ends exactly once: when its answer arrives, its deadline passes, or its caller
+ * aborts it.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { type Deadline, Deadlines } from "../../lib/deadlines.ts";

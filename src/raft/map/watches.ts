@@ -18,15 +18,15 @@ export class Watches {
   readonly #listener: (change: StateChange) => void;
   readonly #hub = new WatchHub(0);
   /**
-   * Incremented whenever the map is replaced by one that may lack changes already reported. All active
-   * watches then end with the error `compacted`.
+   * Incremented whenever the map is replaced and the new map may lack changes that watchers have already
+   * seen. All active watches then end with the error `compacted`.
    */
   #epoch = 0;
   #hasNews = false;
   #stopped = false;
   /**
-   * The latest state whose changes were all reported to the listener. It is kept when this node leaves its
-   * cluster, to be compared with the state of the next cluster.
+   * The latest state whose changes were all reported to the listener. When this node leaves its cluster, it
+   * keeps this state and later compares it with the state of the cluster that it joins.
    */
   #state: ReplicatedState | undefined;
   /**
@@ -41,8 +41,8 @@ export class Watches {
   }
 
   /**
-   * Reports a change: at once to the listener, at the next `wake()` to watchers. Ignores a change that was
-   * reported before.
+   * Passes a change to the constructor's `listener` at once. Watchers get the change at the next `wake()`.
+   * Ignores a change that was reported before.
    */
   changed(change: Change): void {
     const { revision } = this.#hub;
@@ -57,9 +57,11 @@ export class Watches {
   }
 
   /**
-   * Called after a snapshot has replaced the whole state. The listener gets one change for each key that
-   * differs. Watchers must get every change, but a snapshot contains only the latest values. So if a watch
-   * has missed changes, it ends with the error `compacted`.
+   * Called after a snapshot has replaced the whole state. Calls `#listener` once for each key that differs
+   * from the previous state.
+   *
+   * `watch()` promises every intermediate change, but a snapshot contains only the latest values. A watch
+   * that has missed changes therefore ends with the error `compacted`.
    */
   restored(state: ReplicatedState): void {
     const { revision } = state, before = this.#hub.revision;

@@ -39,8 +39,8 @@ export interface MemberHost {
   /** Called after a snapshot has replaced the state. */
   restored(): void;
   /**
-   * Called when the leader has answered the read `context`. The read is linearizable once this member has
-   * applied `index`.
+   * Called when the leader has answered a read request. `context` identifies the request. The read is
+   * linearizable once this member has applied the log up to `index`.
    */
   readable(context: number, index: number): void;
   /** A factor from 1 to 2 that lengthens this node's election timeout. */
@@ -155,7 +155,8 @@ export class RaftMember {
   }
 
   /**
-   * The index up to which the leader knows a member's log to equal its own. Only meaningful on the leader.
+   * Returns a member's match index: the highest log index known to be replicated on that member. Only
+   * meaningful on the leader.
    */
   matchOf(raftId: RaftId): number {
     if (raftId === this.raftId) return this.raw.status().lastIndex;
@@ -164,7 +165,8 @@ export class RaftMember {
   }
 
   /**
-   * Handles a message of another member. Throws `malformed` for a snapshot whose state cannot be restored.
+   * Handles a message from another member. Throws `malformed` if the message contains a snapshot that cannot
+   * be restored.
    */
   step(message: Message): void {
     if (message.type === "snapshot") {
@@ -201,9 +203,8 @@ export class RaftMember {
   }
 
   /**
-   * Returns the state after all entries of the log, including uncommitted ones. A re-formed cluster starts
-   * with it, because it is unknown which of the last entries were committed. This member's own state does not
-   * change.
+   * Returns a copy of the state with all log entries applied, including those not known to be committed. A
+   * re-formed cluster starts from this copy, because the old cluster may have committed these entries.
    */
   wholeState(): { state: ReplicatedState; term: number; index: number } {
     const { lastIndex } = this.raw.status(), state = ReplicatedState.restore(this.#state.snapshot());
@@ -253,7 +254,8 @@ export class RaftMember {
 
   #compact(): void {
     if (this.#entriesSince < SNAPSHOT_ENTRIES && this.#bytesSince < SNAPSHOT_BYTES) return;
-    // A snapshot writes the whole state, so large states are snapshotted less often.
+    // A snapshot costs as much as writing the whole state. So the larger the state, the more the log may grow
+    // between snapshots.
     if (this.#bytesSince < this.#state.stateBytes && this.#entriesSince < SNAPSHOT_ENTRIES * 16) return;
     this.#entriesSince = this.#bytesSince = 0;
     const index = this.#applied;

@@ -1,6 +1,6 @@
 /**
- * Advances the clock of the Raft core, calls `beat()` at longer intervals for other regular work, and
- * measures how late the timers fire.
+ * The timer of a Raft member. It calls `tick()` to advance the Raft core's clock, and `beat()` every
+ * `BEAT_MS` to run periodic tasks. It also measures how late it fires.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 

@@ -1,7 +1,7 @@
 /**
- * How suitable a node is as leader, as a score from 0 to 100. With two voters, the one with the higher score
- * should lead: its election timeout is shorter, and a leader hands over to a clearly better node. Scores
- * never change which votes an election needs.
+ * Scores how suitable a node is as leader, from 0 to 100. In a cluster with two voters, the node with the
+ * higher score gets a shorter election timeout. If the follower's score is clearly higher, the leader also
+ * transfers leadership to it. Scores never change which votes an election needs.
  */
 
 export interface Placement {
@@ -40,8 +40,8 @@ export function patienceOf(candidates: number, score: number): number {
 /** How much higher the score of another node must be before the leader hands over. */
 const TRANSFER_POINTS = 12;
 /**
- * How long the other node's score must have been higher by `TRANSFER_POINTS`, in ms. Scores fluctuate, so one
- * comparison is not enough.
+ * The leader hands over only after another node's score has stayed at least `TRANSFER_POINTS` above the
+ * leader's for this many ms. Scores fluctuate, so one comparison is not enough.
  */
 const TRANSFER_AFTER_MS = 2_000;
 

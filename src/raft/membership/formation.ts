@@ -1,6 +1,6 @@
 /**
  * Decides when nodes form a cluster, and when the remaining members re-form one that has lost its quorum.
- * This file is pure: it compares the identities that nodes announce. founder.ts carries out its verdicts.
+ * This file only compares the identities that nodes announce. founder.ts acts on the decisions.
  *
  * One node, the coordinator, proposes a plan. The plan lists every member with its raftId, the id under which
  * the member votes. All members must agree. A node that already belongs to a cluster agrees only to re-form
@@ -27,7 +27,9 @@ export interface Scene {
   readonly peers: ReadonlyMap<string, Identity>;
 }
 
-/** A `Scene` plus the cluster's membership according to this node's log. */
+/**
+ * What a member knows about its peers (`Scene`), plus the cluster's membership according to the member's log.
+ */
 export interface MemberScene extends Scene {
   readonly voters: JointVoters;
   /** All members, with or without a vote. */
@@ -38,14 +40,17 @@ export interface MemberScene extends Scene {
 }
 
 export type Verdict =
-  /** The node waits. `refused`: the configuration is wrong, so waiting alone does not help. */
+  /**
+   * This node should wait. `refused` is true if the nodes are misconfigured, so that waiting alone will not
+   * help.
+   */
   | { readonly kind: "wait"; readonly reason: string; readonly refused: boolean }
   /** This node should propose a cluster of these members. */
   | { readonly kind: "form"; readonly members: readonly PlannedMember[] }
   /** The cluster does not need to be re-formed. */
   | { readonly kind: "run" };
 
-/** Decides whether a node without a cluster should wait or propose one. */
+/** Decides whether a node that belongs to no cluster should wait or propose a new cluster. */
 export function judgeNewcomer(scene: Scene): Verdict {
   const formed = [...scene.peers].filter(([, { clusterId }]) => clusterId !== null);
   const [first, second] = strangers(formed);
@@ -110,7 +115,7 @@ function begin(scene: Scene, nodeIds: readonly string[]): Verdict {
   return { kind: "form", members };
 }
 
-/** Decides whether a member's cluster must be re-formed, because it has lost its quorum for good. */
+/** Decides whether this member's cluster has lost its quorum for good and must be re-formed. */
 export function judgeMember(scene: MemberScene): Verdict {
   const { nodeId, own, peers, voters, witnesses } = scene;
   const keepers = voterIds(voters).filter((raftId) => !witnesses.has(raftId));
@@ -119,17 +124,18 @@ export function judgeMember(scene: MemberScene): Verdict {
     id === nodeId ? own : id === undefined ? undefined : peers.get(id);
   const everybody = new Map([...peers, [nodeId, own] as const]);
   const here = new Map([...everybody.values()].map((identity) => [identity.raftId, identity]));
-  // A voter whose node is back with a new raftId has lost its log. Exception: the voter's node is in a
-  // cluster, but the local configuration lacks the new raftId. That configuration may then be out of date.
+  // A voter has lost its log if its node is back with a new raftId. But if that node is in a cluster and the
+  // local configuration lacks the new raftId, the local configuration may be out of date. The voter then does
+  // not count as lost.
   const lost = named.filter(({ raftId, nodeId: id }) => {
     const identity = present(id);
     return identity !== undefined && !here.has(raftId) &&
       (identity.clusterId === null || scene.members.has(identity.raftId));
   });
   const possible = new Map(keepers.map((raftId) => [raftId, !lost.some((one) => one.raftId === raftId)]));
-  // The witness counts as lost if it can never vote for any voter again. That is the case when every voter
-  // has either lost its log or announced `nodesToReform` above 0. While a voter is disconnected, the witness
-  // does not count as lost.
+  // The witness counts as lost if no voter can ever get its vote again. A voter cannot get that vote if it
+  // has lost its log or has announced `nodesToReform` above 0. A disconnected voter is assumed to be able to
+  // get the vote.
   const isWitnessLost = keepers.every((id) =>
     possible.get(id) === false || (here.get(id)?.nodesToReform ?? 0) > 0
   );
@@ -143,7 +149,8 @@ export function judgeMember(scene: MemberScene): Verdict {
       `${gone}; to re-form the cluster, all members must be connected: waiting for ${absent.join(", ")}`,
     );
   }
-  // Members without a vote count as well, because a learner may have entries that all voters have lost.
+  // The search for the most up-to-date log includes learners, because a learner may have entries that all
+  // voters have lost.
   const survivors = [...everybody].filter(([, { clusterId, inactive }]) =>
     clusterId === own.clusterId && !inactive
   );
@@ -156,8 +163,8 @@ export function judgeMember(scene: MemberScene): Verdict {
     return waits(`${gone}; waiting for ${best}, which has the longest log, to re-form the cluster`);
   }
   const everyone = new Set([...nodeIds, ...survivors.map(([id]) => id)]);
-  // With fewer than `nodesToReform` nodes, an absent node may have entries that none of the connected nodes
-  // has (witness/witness.ts).
+  // Wait until at least `nodesToReform` nodes are connected. Before that, re-forming could lose entries that
+  // only an absent node has (see witness/witness.ts).
   if (everyone.size < Math.max(...survivors.map(([, { nodesToReform }]) => nodesToReform))) {
     return waits(`${gone}; waiting for a node that became a member while ${nodeId} was away`);
   }
@@ -221,7 +228,10 @@ export function endOf({ lastTerm, lastIndex }: Identity): LogEnd {
   return { term: lastTerm, index: lastIndex };
 }
 
-/** Returns two nodes whose clusters are unrelated, or an empty list. */
+/**
+ * Returns two nodes from different clusters, where neither cluster was re-formed from the other. Returns an
+ * empty list if it finds no such pair.
+ */
 function strangers(formed: readonly [string, Identity][]): [string, Identity][] {
   const [first] = formed;
   const other = formed.find(([, identity]) => first !== undefined && !related(first[1], identity));

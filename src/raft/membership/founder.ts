@@ -15,7 +15,7 @@ export interface FounderHost {
   readonly logger: Logger;
   scene(): Scene | MemberScene;
   send(nodeId: string, frame: RaftFrame): void;
-  /** Creates the cluster, after all members have agreed. Returns false if it could not be stored. */
+  /** Creates the cluster, after all members have agreed. Returns false if the write to storage failed. */
   form(plan: Plan): boolean;
 }
 
@@ -47,7 +47,7 @@ export class Founder {
     return (this.#proposed?.plan.from ?? this.#agreed?.plan.from ?? null) !== null;
   }
 
-  /** True unless this node has agreed to a plan. */
+  /** True unless this node has agreed to another node's plan to form a cluster. */
   get free(): boolean {
     return this.#agreed === undefined;
   }
@@ -62,8 +62,9 @@ export class Founder {
   }
 
   /**
-   * On a `form` verdict, proposes a plan, unless this node is backing off, has agreed to another plan, or has
-   * already proposed the same one. On any other verdict, withdraws this node's plan.
+   * Proposes a plan for a new cluster if the verdict is `form`. Skips the proposal if this node is backing
+   * off, has agreed to another node's plan, or has already proposed an identical plan. If the verdict is not
+   * `form`, withdraws this node's plan.
    */
   follow(verdict: Verdict): void {
     if (verdict.kind !== "form") return this.#withdraw();
@@ -84,8 +85,8 @@ export class Founder {
   }
 
   /**
-   * Resends the plan to the nodes that have not agreed, because their objections may no longer apply. After
-   * the last reminder, withdraws the plan. To be called at regular intervals.
+   * Resends the plan to each node that has not agreed, since a node that ignored the plan earlier may accept
+   * it now. After the last reminder, withdraws the plan. Must be called at regular intervals.
    */
   remind(): void {
     if (this.#pause > 0) this.#pause--;
@@ -136,7 +137,10 @@ export class Founder {
     if (this.#proposed?.plan.members.some((member) => member.nodeId === nodeId) === true) this.#withdraw();
   }
 
-  /** Drops all plans, because this node has joined or left a cluster, or takes no part in Raft any more. */
+  /**
+   * Drops all plans to form a cluster. Called when this node joins a cluster, leaves one, or stops taking
+   * part in Raft.
+   */
   reset(): void {
     this.#withdraw();
     this.#agreed = undefined;
@@ -149,7 +153,7 @@ export class Founder {
     this.#release(proposed.plan);
   }
 
-  /** Tells the planned members that they may agree to other plans. */
+  /** Withdraws a plan, so that the nodes in it are free to agree to another plan. */
   #release({ clusterId, members }: Plan): void {
     for (const { nodeId } of members) {
       if (nodeId !== this.#host.nodeId) this.#host.send(nodeId, { kind: "withdraw", clusterId });

@@ -15,7 +15,10 @@ import { decodeSnapshot, encodeSnapshot } from "../storage/log_codec.ts";
 import { snapshotFault } from "../storage/stored_member.ts";
 import type { Retirement } from "./steward.ts";
 
-/** Shortest time between two welcomes to the same peer, in ms. A welcome contains the whole state. */
+/**
+ * The minimum time between two `welcome` frames to the same peer, in ms. These frames can be large, because
+ * they contain the whole replicated state.
+ */
 const WELCOME_AGAIN_MS = 5_000;
 
 export interface InvitationsContext {
@@ -38,7 +41,7 @@ export class Invitations {
     this.#context = context;
   }
 
-  /** Tells a peer that it is a member. */
+  /** Sends a `welcome` frame with a snapshot to a peer that has become a member of the cluster. */
   welcome(nodeId: string): void {
     const { clock, peers, post } = this.#context;
     const member = this.#holder.active, peer = peers.get(nodeId);
@@ -65,13 +68,16 @@ export class Invitations {
     post.frame(session, { kind: "retire", clusterId, lineage, raftId, index: member.applied, again });
   }
 
-  /** Sends `welcome` and `retire` frames while there is no leader. Normally the leader sends them. */
+  /**
+   * While there is no leader, takes over the leader's task of telling peers that they were added to the
+   * cluster (`welcome`) or removed from it (`retire`).
+   */
   tell(): void {
     const member = this.#holder.active;
     if (member === undefined || member.hasLeader) return;
     const { raftId: own, voters } = member, { clusterId, lineage } = member.state;
-    // A learner leaves this task to the voters if any is connected, so that hundreds of learners do not all
-    // send the whole state to the same peer.
+    // A learner sends no frames while a voter is connected. Otherwise hundreds of learners could each send
+    // the whole state to the same peer.
     const isVoterHere = voters.some((id) =>
       this.#context.peers.byRaftId(id)?.identity?.clusterId === clusterId
     );

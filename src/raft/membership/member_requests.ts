@@ -11,7 +11,7 @@ import type { Roster } from "./roster.ts";
 import { changeOf, removalOf } from "./steward.ts";
 
 const REQUESTS_MAX = 256;
-/** How long a leaving node waits for a new leader and for its removal, in ms. */
+/** How long a leaving node waits to hand over leadership and to be removed from the cluster, in ms. */
 const LEAVE_MS = 4_000;
 /** Time between two attempts to carry out a request, in ms. */
 const RETRY_MS = 200;
@@ -85,8 +85,8 @@ export class MemberRequests {
   /** Prepares the cluster for this node's shutdown. See `RaftNode.leave()`. */
   async leave(): Promise<void> {
     const { member, active } = this.#context.holder;
-    // A node without storage on disk asks to be removed. A node that is still joining asks too, to keep the
-    // leader from making it a voter.
+    // A node without a disk loses its Raft state when it stops, so it asks the leader to remove it. A node
+    // that is still joining sends the same request, so that the leader does not make it a voter.
     if (member?.storage.durable !== true) this.#context.askToLeave();
     if (active === undefined) return;
     const { raftId: own, storage: { durable } } = active;
@@ -125,7 +125,8 @@ export class MemberRequests {
   }
 
   /**
-   * On the leader: starts a transfer, unless one is in progress. Returns false if no other node can lead.
+   * Starts a leadership transfer, unless one is in progress. Returns false if no other node can lead. Called
+   * only on the leader.
    */
   #handOver({ raw }: RaftMember): boolean {
     const successor = this.#successor(undefined);
@@ -134,7 +135,7 @@ export class MemberRequests {
     return true;
   }
 
-  /** Whether this node is the only voter, and no connected node can join or be promoted to voter. */
+  /** Whether this node is the only voter and no connected peer could become a voter. */
   #isLast({ raftId, voters, state }: RaftMember): boolean {
     const others = [...this.#context.peers.identities().values()].filter(({ clusterId, inactive, leaving }) =>
       !inactive && !leaving && (clusterId === null || clusterId === state.clusterId)
@@ -143,9 +144,9 @@ export class MemberRequests {
   }
 
   /**
-   * Returns the raftId of `nodeId` if it is a connected voter. Without a nodeId, picks another connected
-   * voter that is not leaving. Only the leader knows the voters' progress; it picks the one with the longest
-   * log.
+   * Returns the raftId of the next leader, which must be a connected voter. If `nodeId` is given, only that
+   * node qualifies. Otherwise, picks a peer that is not leaving. If this node is the leader, it knows the
+   * length of each voter's log and prefers the longest.
    */
   #successor(nodeId: string | undefined): RaftId | undefined {
     const { holder, peers, roster } = this.#context;

@@ -68,8 +68,8 @@ export class Membership implements MemberHolder {
   #storage: RaftStorage | undefined;
   #member: RaftMember | undefined;
   /**
-   * Why this node has stopped taking part in Raft, if it has. Only a restart or reopening the storage clears
-   * it.
+   * Why this node has stopped taking part in Raft, or undefined if it has not. The suspension lasts until the
+   * node restarts or reopens its storage.
    */
   #suspended: string | undefined;
   /** Whether this node was removed from its cluster while it was running. */
@@ -238,7 +238,7 @@ export class Membership implements MemberHolder {
     this.#announce();
   }
 
-  /** Tells a peer that it is a member. */
+  /** Tells the peer `nodeId` that the cluster has accepted it as a member. */
   welcome(nodeId: string): void {
     this.#invitations.welcome(nodeId);
   }
@@ -273,7 +273,8 @@ export class Membership implements MemberHolder {
   #welcomed(nodeId: string, frame: RaftFrame & { kind: "welcome" }): void {
     const storage = this.#storage;
     if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return;
-    // Until it restarts, a removed node joins only a cluster that it has agreed to form.
+    // A removed node must restart before it joins a cluster again. The exception is a new cluster that the
+    // node has agreed to form.
     if (this.#removed && !this.#founder.agreedTo(frame.clusterId)) return;
     if (storage.clusterId === frame.clusterId || this.#suspended !== undefined) return;
     let snapshot: Snapshot;
@@ -284,8 +285,8 @@ export class Membership implements MemberHolder {
       return;
     }
     if (storage.clusterId !== undefined) {
-      // This node switches clusters only if the new cluster was re-formed from the current one, and its
-      // snapshot is at least as up to date as this node's log.
+      // This node switches only to a cluster that was re-formed from its current cluster. In addition, the
+      // received snapshot must be at least as up to date as this node's log.
       const ours = endOf(this.identity()), theirs = { term: snapshot.term, index: snapshot.index };
       if (!frame.lineage.includes(storage.clusterId) || compareEnds(ours, theirs) > 0) return;
     }
@@ -301,16 +302,17 @@ export class Membership implements MemberHolder {
     if (storage === undefined || raftId !== storage.raftId || this.#suspended !== undefined) return;
     const own = storage.clusterId, member = this.#member;
     if (own === undefined) {
-      // This node was disconnected while it was joining, so the leader has removed its raftId.
+      // This node never finished joining: the leader added its raftId, lost contact with the node and removed
+      // the raftId again. A removed raftId cannot rejoin, so the node needs a new one.
       if (again && this.#founder.free) this.#startOver("the cluster had already removed its raftId");
       return;
     }
     if (own !== clusterId && !lineage.includes(own)) return;
-    // The sender may be a deposed leader. If this node has applied as many entries as the sender and is still
-    // a member, it ignores the `retire` frame.
+    // The `retire` frame may come from a deposed leader. This node ignores the frame if it is still a member
+    // after applying at least as many entries as that leader.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
-    // A removed node must restart before it joins again. If this node has seen no leader since it started,
-    // the removal is assumed to predate that start, so no further restart is needed.
+    // A removed node must restart before it joins again. A node that has seen no leader since it started
+    // assumes that it was removed before it started. It has therefore already restarted, and may join.
     this.#removed ||= this.#hadLeader && !again;
     this.#startOver(whyRetired(own, frame, this.#hadLeader));
   }

@@ -57,7 +57,7 @@ export class Roster {
     return this.#context.witness() !== undefined;
   }
 
-  /** Returns the witness that the leader's cluster should have. */
+  /** Returns the current or prospective witness of this node's cluster, if there is one. */
   witness(): PresentWitness | undefined {
     const { member } = this.#context.membership;
     return member === undefined ? undefined : this.#context.witness()?.present(member);

@@ -84,8 +84,8 @@ export function errandsOf(estate: Estate): Errands {
       else retire.push({ nodeId, raftId, again: true });
     } else if (isMember) welcome.push(nodeId);
     else if (inactive || leaving) continue;
-    // The peer was disconnected while it was joining, so the leader has removed its raftId. It needs a new
-    // one.
+    // The leader removed this raftId because the peer disconnected while joining. The peer needs a new
+    // raftId.
     else if (estate.isRemoved(raftId)) retire.push({ nodeId, raftId, again: true });
     else newcomers.push([nodeId, node]);
   }
@@ -116,8 +116,8 @@ function recordsToWrite(
   const nodes = new Map<RaftId, PresentNode & { readonly nodeId: string }>();
   for (const [nodeId, node] of present) {
     const { raftId, inactive } = node.identity;
-    // If a disk was copied, two nodes may have the same raftId. The node that the replicated state lists
-    // under that raftId keeps it.
+    // If a disk was copied, two nodes may have the same raftId. The member record in the replicated state
+    // then decides which node keeps the raftId.
     const isTaken = nodes.get(raftId)?.nodeId === records.get(raftId)?.nodeId && nodes.has(raftId);
     if (!inactive && !isTaken) nodes.set(raftId, { nodeId, ...node });
   }
@@ -160,8 +160,8 @@ function nextChange(
   const dataVoters = [...voters].filter((id) => !isWitness(id));
   const witnesses = [...voters].filter(isWitness), dismissed = witnesses.map(remove);
   const candidates = [...learners].sort((a, b) => a - b).filter((id) => isReady(estate, id));
-  // Removes the leaving members in one change, because they wait only a few seconds before they shut down. If
-  // they shut down while still voters, the cluster could lose its quorum.
+  // Removes the leaving members in a single change, to save time. A leaving member waits only a few seconds
+  // for its removal and then shuts down. If it is still a voter by then, the cluster could lose its quorum.
   const leavers = [...voters, ...learners].filter((id) => isLeaving(estate, id)).slice(0, LEAVERS_MAX);
   if (leavers.length > 0) {
     const staying = dataVoters.filter((id) => !leavers.includes(id));
@@ -202,14 +202,14 @@ function nextChange(
   }
   const { witness } = estate;
   if (witness === undefined || voters.has(witness.raftId) || !isWitness(witness.raftId)) return undefined;
-  // A witness has no log to catch up with, so it gets its vote at once.
+  // A witness stores no log and need not catch up, so it becomes a voter at once.
   return changeOf(promote(witness.raftId), ...dismissed);
 }
 
 /**
- * The steps that remove `leavers` from a cluster with these voters. Disconnected voters are demoted to
- * learners if the connected ones would otherwise have no majority after the removal. Witnesses are removed
- * too, unless exactly two other voters remain.
+ * Returns the configuration steps that remove `leavers` from the cluster. If the connected voters would have
+ * no majority after the removal, the steps demote the disconnected voters to learners. Witnesses stay only if
+ * exactly two of the `dataVoters` remain voters.
  */
 export function removalOf(
   leavers: readonly RaftId[],
@@ -239,7 +239,10 @@ function longestAway(estate: Estate): RaftId | undefined {
   )[0];
 }
 
-/** Whether a member has been down for longer than `voterReplaceAfterMs`, or is connected but inactive. */
+/**
+ * Whether a member has been down for longer than `voterReplaceAfterMs`, or is connected but reports that it
+ * takes no part in Raft.
+ */
 function isDead({ records, present, awayMs, voterReplaceAfterMs }: Estate, raftId: RaftId): boolean {
   const nodeId = records.get(raftId)?.nodeId ?? "";
   return present.get(nodeId)?.identity.inactive ?? awayMs(nodeId) > voterReplaceAfterMs;

@@ -1,6 +1,7 @@
 /**
- * Decides what happens when nodes of unrelated clusters connect, for example because their node lists
- * differed at first. Such clusters never merge; one of them gives way. This file is pure.
+ * Decides what happens when nodes of unrelated clusters connect. Two clusters can form if, for example, nodes
+ * start with different node lists. The clusters never merge: one takes precedence over the other. The
+ * functions in this file have no side effects.
  */
 import type { Identity } from "../peers/identity.ts";
 
@@ -8,10 +9,10 @@ export interface Meeting {
   readonly peerId: string;
   readonly clusterId: string;
   /**
-   * What this node does:
-   * - `stay`: nothing, because its cluster takes precedence or the peer knows no leader.
-   * - `dissolve`: joins the other cluster. Applies if its own cluster has no data and no other member.
-   * - `refuse`: stops taking part in Raft but keeps its data, until an operator intervenes.
+   * How this node reacts to the peer's cluster:
+   * - `stay`: does nothing, because this node's cluster takes precedence or the peer knows no leader.
+   * - `dissolve`: joins the peer's cluster. Applies if this node is alone in its cluster and has no data.
+   * - `refuse`: stops taking part in Raft until an operator intervenes. This node keeps its data.
    */
   readonly own: "stay" | "dissolve" | "refuse";
   /**
@@ -32,8 +33,8 @@ export function* meetings(
     if (clusterId === null || related(own, peer)) continue;
     const lists = differenceOf(listOf(nodeId, own), listOf(peerId, peer));
     const yielding = own.members === 1 && !own.hasData ? "dissolve" : "refuse";
-    // This node's cluster does not give way to a cluster without a leader: the peer may have started with the
-    // old disk of a cluster that no longer exists.
+    // If the peer knows no leader, this node stays in its own cluster. The peer's cluster may no longer
+    // exist: the peer may just have started with an outdated disk.
     const stays = !peer.hasLeader || compareClusters(own, peer) > 0;
     yield { peerId, clusterId, own: stays ? "stay" : yielding, lists };
   }
@@ -56,9 +57,8 @@ function differenceOf(own: string, other: string): string {
 }
 
 /**
- * Decides whether this node must give up its raftId because a peer has the same one. If both kept it, they
- * could vote as the same member. `holder` is the node that has the raftId according to the cluster's list of
- * members.
+ * Decides whether this node must give up its raftId because a peer has the same raftId. Two such nodes could
+ * both vote as one member. `holder` is the node that owns the raftId according to the cluster's member list.
  */
 export function twinOf(
   nodeId: string,
@@ -83,7 +83,7 @@ export function related(a: Identity, b: Identity): boolean {
   return a.clusterId === b.clusterId || a.lineage.includes(b.clusterId) || b.lineage.includes(a.clusterId);
 }
 
-/** Describes the nodes that a node expects, for example `a expects [a, b]`. */
+/** Describes the nodes with which `nodeId` expects to form a cluster, for example `a expects [a, b]`. */
 export function listOf(nodeId: string, { expects }: Identity): string {
   if (expects.kind === "count") return `${nodeId} expects any ${expects.count} nodes`;
   return `${nodeId} expects [${[...expects.nodeIds, ...expects.unresolved].join(", ")}]`;

@@ -25,7 +25,7 @@ export interface PlannedMember {
 /** A proposal to form or re-form a cluster. */
 export interface Plan {
   readonly clusterId: string;
-  /** The cluster that is to be re-formed; null for a new, empty cluster. */
+  /** The id of the cluster to re-form, or null if the plan forms a new, empty cluster. */
   readonly from: string | null;
   /**
    * Term and index of the last entry in the coordinator's log. The re-formed cluster starts with the state

@@ -13,8 +13,8 @@ const ENTRY_BYTES_MAX = 2_048;
 /** The nodes with which a node may form a cluster. */
 export type Expectation =
   /**
-   * The node expects the peers in its configured list. `nodeIds`: these peers and the node itself, in
-   * ascending order. `unresolved`: the addresses at which no node has answered yet.
+   * The node forms a cluster with the peers in its configured list. `nodeIds` contains these peers and the
+   * node itself, in ascending order. `unresolved` contains the addresses at which no node has answered yet.
    */
   | { readonly kind: "list"; readonly nodeIds: readonly string[]; readonly unresolved: readonly string[] }
   /** The node forms a cluster with any peers, as soon as there are `count` nodes including itself. */
@@ -41,14 +41,14 @@ export interface Identity {
    */
   readonly inactive: boolean;
   /**
-   * Whether the node is shutting down and asks to be removed. It asks if it has no disk storage or is still
-   * joining.
+   * Whether the node is shutting down and asks to be removed from the cluster. Only nodes that have no disk
+   * storage or are still joining ask for removal.
    */
   readonly leaving: boolean;
   /**
-   * Normally 0. Above 0 if the node has no leader and can never get the witness's vote. The value is then the
-   * number of nodes that must be connected to re-form the cluster. With fewer, an absent node could have
-   * entries that all connected nodes lack.
+   * How many nodes must be connected to re-form the cluster. With fewer, an absent node could have entries
+   * that all connected nodes lack. A node sets this field only if it has no leader and can never get the
+   * witness's vote. At all other times the field is 0.
    */
   readonly nodesToReform: number;
   readonly expects: Expectation;

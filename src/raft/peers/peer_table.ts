@@ -9,7 +9,7 @@ const LEFT_MAX = 4_096;
 
 export interface RaftPeer {
   readonly session: Session;
-  /** What the peer has announced about itself; undefined until then. */
+  /** What the peer has announced about itself. Undefined until its first announcement arrives. */
   identity: Identity | undefined;
 }
 

@@ -14,7 +14,7 @@ import { PART_BYTES, Transfers } from "./transfers.ts";
 
 const CLUSTER_ID_BYTES = 8;
 
-/** The part of the core that is used to report lost messages and delivered snapshots. */
+/** The methods of the Raft core that `Post` needs to report whether messages and snapshots were delivered. */
 type Sender = Pick<RawNode, "progress" | "reportUnreachable" | "reportSnapshot">;
 
 interface LargeAppend {
@@ -70,7 +70,8 @@ export class Post {
   }
 
   /**
-   * Decodes a received frame. Returns undefined for a part of a frame that is not complete yet. Throws
+   * Decodes a received frame. A large frame arrives in parts, and this method returns undefined until the
+   * last part is there. Also returns undefined for a `taken` frame, which acknowledges parts. Throws
    * `malformed`.
    */
   receive(session: Session, payload: Bytes): RaftFrame | undefined {
@@ -103,14 +104,17 @@ export class Post {
     return decodeMessage(message);
   }
 
-  /** Called when the member `raftId` has received its snapshot. */
+  /** Called when the member `raftId` has received the snapshot that this node sent. */
   snapshotTaken(session: Session, raftId: RaftId, raw: Sender | undefined): void {
     if (this.#snapshots.get(raftId) !== session) return;
     this.#snapshots.delete(raftId);
     raw?.reportSnapshot(raftId, true);
   }
 
-  /** Called when a peer disconnects. Reports the peer as unreachable, and its snapshot in flight as lost. */
+  /**
+   * Called when a peer disconnects. Tells the Raft core that the peer is unreachable, and that any snapshot
+   * being sent to the peer is lost.
+   */
   down(session: Session, raw: Sender | undefined): void {
     this.#transfers.down(session);
     const raftId = this.#peers.down(session);

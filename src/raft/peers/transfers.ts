@@ -1,6 +1,6 @@
 /**
- * Sends long frames in parts, which share a link queue with the application's streams. The bytes in flight
- * are capped, so that a large snapshot does not starve those streams.
+ * Splits long frames into parts and sends them. The parts use the same link queue as the application's
+ * streams. The bytes in flight are capped, so that a large snapshot does not starve those streams.
  */
 import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
@@ -9,11 +9,11 @@ import { encodeFrame, type RaftFrame } from "./frames.ts";
 
 /** Bytes in one part. Shorter frames are sent whole. */
 export const PART_BYTES = 65_536;
-/** Maximum bytes of a frame that are sent but not yet acknowledged by the receiver. */
+/** The maximum number of unacknowledged bytes in flight for one multipart frame. */
 const WINDOW_BYTES = 1_048_576;
 /**
- * Maximum number of concurrent multipart transfers from one peer. A peer never needs to send more than two: a
- * welcome and a leader's snapshot.
+ * Maximum number of concurrent multipart transfers from one peer. Two are enough: one for a `welcome` frame
+ * and one for a leader's snapshot.
  */
 const INCOMING_MAX = 2;
 

@@ -19,9 +19,11 @@ export type { MemberRecord } from "./members.ts";
 
 export type Command =
   /**
-   * `session`: a random safe integer above 0, new for each run of a node. The command `open-session` itself
-   * is sent in session 0. It changes nothing if the session is already open. A session that has ended cannot
-   * be opened again (`session-expired`).
+   * Opens the session whose id is `session`. Each run of a node picks a new id, a random safe integer above
+   * 0. This command needs no open session, so its envelope has the session id 0.
+   *
+   * Opening a session that is already open changes nothing. Opening a session that has ended fails with
+   * `session-expired`.
    */
   | { readonly kind: "open-session"; readonly session: number }
   | { readonly kind: "set"; readonly key: string; readonly value: Uint8Array }
@@ -46,8 +48,8 @@ export type Command =
   | { readonly kind: "renew-lease"; readonly name: string; readonly token: number; readonly ttlMs: number }
   | { readonly kind: "release-lease"; readonly name: string; readonly token: number }
   /**
-   * Sent by the leader when a lease expires. `renewedAt` is taken from the lease that the leader saw. If a
-   * renewal was logged before this command, the lease has a different `renewedAt` and does not expire.
+   * Sent by the leader when a lease expires. The command has no effect unless `renewedAt` matches the lease's
+   * `renewedAt`. This protects a lease that was renewed while the command was in flight.
    */
   | {
     readonly kind: "expire-lease";

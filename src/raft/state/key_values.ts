@@ -93,8 +93,7 @@ export class KeyValues {
   *changesFrom(before: KeyValues): Generator<Change> {
     for (const [key, { revision, value }] of this.#values) {
       const former = before.get(key);
-      // The value must be compared too, because `before` may come from another cluster with the same
-      // revisions.
+      // Equal revisions do not imply equal values, because `before` may come from another cluster.
       if (former?.revision === revision && equalBytes(former.value, value)) continue;
       yield { revision, key, value };
     }
@@ -103,7 +102,7 @@ export class KeyValues {
     }
   }
 
-  /** Restores the map of a snapshot. `values` must come in the order of `entries()`. */
+  /** Restores the map from a snapshot. `values` must be in the order in which `entries()` returned them. */
   restore(revision: number, values: Iterable<StoredValue & { readonly key: string }>): void {
     this.#revision = revision;
     for (const { key, value, revision } of values) {

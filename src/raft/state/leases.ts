@@ -1,7 +1,7 @@
 /**
- * Leases: each name has at most one holder at a time. The state has no clock; when a lease expires, the
- * leader logs a command that ends it. Fencing tokens increase over all leases, so that a protected resource
- * can reject requests of a former holder.
+ * Leases: each name has at most one holder at a time. The replicated state has no clock, so the leader ends
+ * an expired lease by appending a command to the Raft log. All leases take their fencing tokens from one
+ * increasing counter, so that a protected resource can reject requests from a former holder.
  */
 import { utf8Length } from "../../lib/utf8_length.ts";
 import { ITEM_BYTES } from "./limits.ts";

@@ -31,7 +31,7 @@ export const LEASE_TTL_MS_MAX = 86_400_000;
 export const SESSIONS_MAX = 10_000;
 /** Maximum number of results that one session remembers. These are the results of its latest commands. */
 export const RESULTS_PER_SESSION_MAX = 4_096;
-/** Maximum number of results that all sessions together remember. */
+/** Maximum number of stored command results, summed over all sessions. */
 export const RESULTS_MAX = 262_144;
 /** Maximum number of ended sessions that are remembered, so that they cannot be opened again. */
 export const ENDED_SESSIONS_MAX = 4_096;
@@ -52,7 +52,7 @@ export const LINEAGE_MAX = 16;
  */
 export const COUNTER_MAX: number = 2 ** 52;
 
-/** Maximum number of changes of the map that are kept for watchers. */
+/** Maximum number of changes in the history that the replicated map keeps for watchers. */
 export const HISTORY_CHANGES_MAX = 8_192;
 /** Maximum bytes of the changes that are kept for watchers: 8 MiB. */
 export const HISTORY_BYTES_MAX = 8_388_608;

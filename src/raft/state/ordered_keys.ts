@@ -34,8 +34,8 @@ export class OrderedKeys {
   }
 
   /**
-   * Returns the first `limit` keys after `after` that start with `prefix`. `all`: the whole map, from which
-   * the first call builds the blocks.
+   * Returns, in order, up to `limit` keys that start with `prefix` and are greater than `after`. `all` must
+   * be the whole map: the first call builds the sorted index from its keys.
    */
   page(all: ReadonlyMap<string, unknown>, prefix: string, after: string, limit: number): string[] {
     const blocks = this.#blocks ??= inBlocks([...all.keys()].sort());

@@ -14,7 +14,7 @@ export interface Parts {
   readonly members: Members;
 }
 
-/** The size of the state in bytes, as limited by `STATE_BYTES_MAX`. */
+/** Returns the number of bytes that count towards `STATE_BYTES_MAX`. */
 export function stateBytesOf({ values, leases }: Parts): number {
   return values.bytes + leases.bytes;
 }

@@ -25,8 +25,8 @@ export type { Lease } from "./leases.ts";
 /** The effects of one entry. */
 export interface Applied {
   /**
-   * The decoded command. Its values are views of the entry. Undefined for Raft's own empty entries and for
-   * malformed ones.
+   * The decoded command, whose byte arrays share memory with the log entry. Undefined if the entry is
+   * malformed, or is one of Raft's own empty entries.
    */
   readonly envelope: Envelope | undefined;
   /**
@@ -68,7 +68,9 @@ export class ReplicatedState {
     this.#parts = parts;
   }
 
-  /** Creates the state before the first entry. Throws `invalid-option`. */
+  /**
+   * Creates a cluster's initial state, to which no log entry has been applied yet. Throws `invalid-option`.
+   */
   static begin(formation: Formation): ReplicatedState {
     demandSound(formation, formation.lineage);
     const members = new Members();
@@ -124,8 +126,8 @@ export class ReplicatedState {
   }
 
   /**
-   * Applies the next entry. Raft's own entries, whose `data` is empty, have no effect and no result. The
-   * same is true of bytes that are not a command. Never throws.
+   * Applies the next entry. Ignores the entry if `data` is empty, as in Raft's own entries, or is not a valid
+   * command. An ignored entry has no result. Never throws.
    */
   apply(entryIndex: number, data: Uint8Array): Applied {
     if (data.byteLength === 0) return NOTHING;

@@ -1,4 +1,4 @@
-/** The results of commands. They are final and the same on every node. */
+/** The results of commands. A command has the same result on every node, and that result never changes. */
 import { type Codec, oneOf, union, whole } from "../../lib/codec.ts";
 import { HOLDER, TOKEN, TTL_MS } from "./fields.ts";
 

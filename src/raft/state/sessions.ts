@@ -25,8 +25,8 @@ export class Sessions {
    */
   readonly #sessions: Map<number, ProposerSession> = new Map();
   /**
-   * Ended sessions, oldest first. They must not be opened again, because without their results a retried
-   * command would be applied twice.
+   * The ids of ended sessions, oldest first. An ended session must not be reopened: its stored results are
+   * gone, so a retried command would be applied twice.
    */
   readonly #ended: Set<number> = new Set();
   #lastUsed: ProposerSession | undefined;
@@ -64,7 +64,10 @@ export class Sessions {
     return this.#lastUsed = session;
   }
 
-  /** Raises the floor to `floor` and forgets the results below it. The floor never decreases. */
+  /**
+   * Deletes the session's results whose sequence number is below `floor`, and raises `session.floor` to
+   * `floor`. Never lowers `session.floor`.
+   */
   forgetBelow(session: ProposerSession, floor: number): void {
     const { results } = session;
     if (floor <= session.floor) return;
@@ -79,8 +82,8 @@ export class Sessions {
   }
 
   /**
-   * Remembers a result. `sequence` must be new and not below the floor. Does nothing if the session has
-   * ended.
+   * Stores the result of the command with the number `sequence`. That number must be new and at least
+   * `session.floor`. Does nothing if the session has ended.
    */
   remember(session: ProposerSession, sequence: number, result: Result): void {
     if (this.#sessions.get(session.id) !== session) return;
@@ -90,7 +93,10 @@ export class Sessions {
     this.#evict();
   }
 
-  /** Restores the sessions of a snapshot. They must come in the order of `all()` and `ended()`. */
+  /**
+   * Restores the sessions from a snapshot. `sessions` must be ordered least recently used first, and `ended`
+   * oldest first.
+   */
   restore(sessions: Iterable<ProposerSession>, ended: Iterable<number>): void {
     for (const session of sessions) this.#add(session);
     for (const id of ended) this.#ended.add(id);
@@ -104,8 +110,8 @@ export class Sessions {
   }
 
   /**
-   * Evicts the least recently used sessions until the session and result counts are within their limits. The
-   * most recently used session always stays, because no single session can exceed the limits.
+   * Evicts the least recently used sessions until at most `SESSIONS_MAX` sessions and `RESULTS_MAX` results
+   * remain. The most recently used session always stays, because no single session can exceed these limits.
    */
   #evict(): void {
     while (this.#sessions.size > SESSIONS_MAX || this.#results > RESULTS_MAX) {

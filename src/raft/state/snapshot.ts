@@ -1,6 +1,6 @@
 /**
- * The encoding of the whole state. Lists are in an order that depends only on the state: equal states give
- * equal bytes.
+ * Encodes and decodes snapshots of the whole replicated state. Lists are written in a deterministic order, so
+ * equal states give equal bytes.
  */
 import type { Bytes } from "../../lib/bytes.ts";
 import { type Codec, decode, encode, FLAG, list, record, text, whole } from "../../lib/codec.ts";
@@ -29,7 +29,10 @@ const FORMAT = 1;
 const EMPTY: Bytes = new Uint8Array();
 
 const COUNTER = whole("a revision or token", 0, COUNTER_MAX);
-/** Copies each value that it reads, because a view would keep the whole snapshot in memory. */
+/**
+ * The codec for the map's values. `read` returns a copy, because a view would keep the whole snapshot in
+ * memory.
+ */
 const VALUE: Codec<Bytes> = {
   write: (writer, value) => writer.bytes(value),
   read: (reader) => {

@@ -69,7 +69,9 @@ export class Reopening<Opened extends { close(): void }> {
       opened = await open();
     } catch (thrown) {
       const reason = reasonOf(thrown);
-      if (reason !== this.#reason) logger.warn("cannot open the failed storage yet; retrying", { reason });
+      if (reason !== this.#reason) {
+        logger.warn("cannot reopen the storage after its failure; retrying", { reason });
+      }
       this.#reason = reason;
       return this.#retryLater();
     }

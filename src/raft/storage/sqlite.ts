@@ -125,7 +125,8 @@ export async function openSqlite<Used>(
       });
       return used;
     } catch (thrown) {
-      // Releases all locks. Otherwise two processes that each hold some of them would block each other.
+      // Closing releases this process's file locks. If two processes kept their locks while retrying, they
+      // could block each other.
       db?.close();
       if (!isBusy(thrown) || systemClock.now() - from >= BUSY_MS) {
         throw refusal(path, thrown, db !== undefined);

@@ -76,9 +76,9 @@ function makeFolder(folder: string): void {
 }
 
 /**
- * Throws `malformed` if there is a write-ahead log without its database. SQLite would delete such a log,
- * although it contains the latest changes of a database that was lost. Does not open the files: on POSIX
- * systems, closing a file releases all locks that the process has on it, including those of SQLite.
+ * Throws `malformed` if there is a write-ahead log without its database. That log holds the latest changes of
+ * the lost database, and SQLite would delete it. This check does not open the files: on POSIX systems,
+ * closing a file releases all of the process's locks on that file, including SQLite's.
  */
 export function demandNoOrphan(path: string): void {
   const log = `${path}-wal`;
@@ -93,9 +93,9 @@ export function demandNoOrphan(path: string): void {
 }
 
 /**
- * Throws `storage-failed` if the database `path` is missing. The cause may be an unmounted disk, and SQLite
- * would then create an empty database. If all nodes did that, they would form a new cluster without the old
- * state.
+ * Throws `storage-failed` if the database `path` is missing, for example because its disk is not mounted.
+ * Without this check, SQLite would create an empty database. If that happened on every node, the nodes would
+ * form a new cluster without the old state.
  */
 export function demandDatabase(path: string): void {
   if (sizeOf(path) > 0) return;
@@ -161,8 +161,8 @@ function syncFolder(folder: string): void {
       closeSync(file);
     }
   } catch {
-    // A failed sync is harmless. At worst, a power failure loses a new file on which nothing depends yet, or
-    // undoes the rename in `writeWhole()`.
+    // The error is safe to ignore. If the power fails while the folder is not synced, a new file may
+    // disappear or the rename in `writeWhole()` may be undone. Nothing depends on a new file yet.
   }
 }
 

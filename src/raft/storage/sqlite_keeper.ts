@@ -57,8 +57,8 @@ export class SqliteKeeper implements Keeper {
 
   /**
    * Stores a change. If only the commit index is new, the write is deferred until the next change, because
-   * Raft can recover that index after a crash. With `mustSync` the write is not deferred, because a new
-   * configuration depends on the commit index.
+   * Raft can recover that index after a crash. `mustSync` forces the write: if the index commits a
+   * configuration change, a crash must not undo that change.
    */
   write({ hardState, entries, snapshot, mustSync }: Writable, lastIndex: number): void {
     const stored = this.#stored, wanted = hardState ?? this.#wanted;
@@ -136,8 +136,8 @@ export class SqliteKeeper implements Keeper {
   }
 
   /**
-   * Makes all later changes fail too. After a failed sync, the operating system may drop the data and report
-   * success for the next sync.
+   * Marks the storage as failed and returns the error to throw. All later writes are refused, because after a
+   * failed sync the operating system may drop the data and report success for the next sync.
    */
   #failure(action: string, cause: unknown): FlotillaError {
     this.#failed = true;

@@ -103,7 +103,7 @@ function readEntries(db: DatabaseSync): Entry[] {
     if (entry.index !== row["position"]) {
       throw new FlotillaError(
         "malformed",
-        `entry ${entry.index} is in the row of entry ${String(row["position"])}`,
+        `entry ${entry.index} is stored in the table row for entry ${String(row["position"])}`,
       );
     }
     entries.push(entry);

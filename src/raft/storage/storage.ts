@@ -19,12 +19,14 @@ import {
 export type Writable = Pick<Ready, "hardState" | "entries" | "snapshot" | "mustSync">;
 
 /**
- * All methods are synchronous. If the storage is durable, a change is on disk when its method returns, except
- * for a `write()` without `mustSync`. After an error, the readable content is unchanged. Changes throw
- * `invalid-option` if they contradict the log, and `not-running` after `close()`.
+ * Stores a member's log, snapshot and hard state. All methods are synchronous. If the storage is durable, a
+ * change is on disk when its method returns, except for a `write()` without `mustSync`.
  *
- * They throw `storage-failed` if the disk fails. Then the content of the disk is unknown, and all later
- * changes throw too. The member must stop without sending any message that depends on the change.
+ * Methods that change the storage throw `invalid-option` if the change contradicts the log, `not-running`
+ * after `close()`, and `storage-failed` if the disk fails. A failed change is not visible to readers.
+ *
+ * After `storage-failed`, the content of the disk is unknown, and all later changes throw too. The member
+ * must stop without sending any message that depends on the failed change.
  */
 export interface RaftStorage extends Storage {
   /** Whether the content survives the end of the process. */
@@ -42,8 +44,8 @@ export interface RaftStorage extends Storage {
   write(ready: Writable): void;
   /**
    * Assigns this storage to `clusterId` and replaces its content with `snapshot`. The member keeps its raftId
-   * but forgets which vote it has cast, so `clusterId` must differ from the current one. The change is atomic
-   * and durable.
+   * but forgets its vote. In the same cluster it could then vote twice in one term, so `clusterId` must name
+   * a different cluster. The change is atomic and durable.
    */
   begin(clusterId: string, snapshot: Snapshot | undefined): void;
   /**
@@ -68,8 +70,8 @@ export interface Keeper {
   /** Stores the content of a `Ready`. `lastIndex`: the last index of the log before this change. */
   write(ready: Writable, lastIndex: number): void;
   /**
-   * Replaces the whole content with `next`, which has no entries. May keep a copy of the old content.
-   * `before.clusterId`: the cluster to which the old content belonged.
+   * Replaces the whole content with `next`, which has no log entries. May keep a backup of the old content,
+   * which belonged to the cluster `before.clusterId`.
    */
   replace(before: { readonly clusterId: string | undefined }, next: StoredMember): void;
   /** Drops the entries up to and including `offset`. Stores `snapshot`, unless it is undefined. */
@@ -134,7 +136,7 @@ export class MirroredStorage implements RaftStorage {
 
   write(ready: Writable): void {
     const { hardState, entries, snapshot, mustSync } = ready;
-    // With `mustSync`, an empty `Ready` still makes earlier writes durable.
+    // With `mustSync`, even a write without data has work to do: it syncs earlier writes to disk.
     const isEmpty = hardState === undefined && entries.length === 0 && snapshot === undefined;
     if (isEmpty && (!mustSync || this.#clusterId === undefined)) return;
     this.#demand("write to the log", this.#whyNotWrite(ready));
@@ -211,7 +213,7 @@ export class MirroredStorage implements RaftStorage {
   #whyNotCompact(snapshot: Snapshot, through: number): string | undefined {
     const { index, term } = snapshot;
     if (through > index) return `the snapshot ends at ${index}`;
-    // A snapshot from before the start of the log is ignored.
+    // A snapshot that ends before the start of the log is not an error: compaction ignores it.
     if (index < this.#mirror.firstIndex() - 1) return undefined;
     const here = this.#mirror.term(index);
     if (here !== term) return `the log has no entry ${index} of term ${term}, at which the snapshot ends`;

@@ -5,7 +5,7 @@ import { configurationOf, EMPTY_CONF_STATE } from "../core/configuration.ts";
 import { MemoryStorage } from "../core/memory_storage.ts";
 import type { Entry, HardState, RaftId, Snapshot } from "../core/types.ts";
 
-/** The highest raftId that can be drawn. */
+/** The highest raftId that `drawRaftId()` can return. */
 export const RAFT_ID_MAX: number = 2 ** 48;
 export const CLUSTER_ID: RegExp = /^[0-9a-f]{16}$/;
 
@@ -28,7 +28,10 @@ export function drawRaftId(random: Random): RaftId {
   return getUint48(random.bytes(6), 0) + 1;
 }
 
-/** Returns the initial content of a storage: `snapshot`, if given, and no entries. */
+/**
+ * Returns the initial content of a member's storage. The log has no entries, and begins after `snapshot` if
+ * one is given.
+ */
 export function memberWith(
   raftId: RaftId,
   clusterId: string | undefined,

@@ -2,8 +2,8 @@
 
 /**
  * Maximum number of records. When the table is full, the oldest record is removed. That record almost
- * certainly belongs to a cluster that no longer exists. If the cluster does exist, its witness stops voting
- * until both nodes replace it.
+ * certainly belongs to a cluster that no longer exists. If the cluster does exist, it loses the witness's
+ * vote until its two nodes together add the witness again, with a new record.
  */
 const RECORDS_MAX = 1_024;
 
@@ -23,7 +23,10 @@ export class RecordTable {
   readonly #records: Map<string, string>;
   readonly #keeper: RecordKeeper | undefined;
 
-  /** `records` are the records currently stored in `keeper`. Without a keeper, nothing is persisted. */
+  /**
+   * `keeper` persists the table, and `records` is the content that `keeper` has stored so far. Without
+   * `keeper`, the table exists only in memory.
+   */
   constructor(records: ReadonlyMap<string, string> = new Map(), keeper?: RecordKeeper) {
     this.#records = new Map(records);
     this.#keeper = keeper;

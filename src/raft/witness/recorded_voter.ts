@@ -33,7 +33,7 @@ export interface RecordedVoterContext {
    * answer.
    */
   lost(message: Message): void;
-  /** Called once when the record turns out to be lost. */
+  /** Called the first time that the witness's record is missing from the store or invalid. */
   recordLost(): void;
 }
 
@@ -105,7 +105,8 @@ export class RecordedVoter {
   }
 
   /**
-   * Returns the witness's replies to a batch; undefined if the record is lost or all attempts have failed.
+   * Applies a batch of Raft messages to the witness's stored record and returns the replies. Returns
+   * undefined if the record is lost, or if every attempt to update it has failed.
    */
   async #step(batch: readonly Message[]): Promise<readonly Message[] | undefined> {
     const { records, clock } = this.#context;

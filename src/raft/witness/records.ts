@@ -13,12 +13,15 @@ export interface Records {
    */
   create(clusterId: string, raftId: RaftId, content: string): Promise<boolean>;
   /**
-   * Compare-and-set: stores `next` if the record equals `expected`. Resolves to the content after the call;
-   * undefined if there is no record, or if the store has restarted since the record was created and may have
-   * lost its latest changes.
+   * Compare-and-set: stores `next` if the record equals `expected`. Resolves to the record's content after
+   * the call. Resolves to undefined if there is no record, or if a restart of the store may have lost the
+   * record's latest changes.
    */
   swap(clusterId: string, raftId: RaftId, expected: string, next: string): Promise<string | undefined>;
-  /** Reads a record. Resolves to its content, or to undefined in the same cases as `swap()`. */
+  /**
+   * Resolves to the content of a record. Resolves to undefined if there is no record, or if a restart of the
+   * store may have lost the record's latest changes.
+   */
   read(clusterId: string, raftId: RaftId): Promise<string | undefined>;
   remove(clusterId: string, raftId: RaftId): Promise<void>;
   /** Releases resources, such as a connection to the store. All later calls reject. */

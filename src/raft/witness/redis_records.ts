@@ -60,8 +60,8 @@ export class RedisRecords implements Records {
   /** Connects at once, and again whenever the connection is lost. */
   constructor(options: RedisRecordsOptions) {
     this.#options = options;
-    // The Redis keys do not depend on the cluster's secret, because the records must be found after the
-    // secret has changed.
+    // The names of the Redis keys are derived without the cluster's secret, so that nodes still find the
+    // records after the secret is rotated.
     this.#nameKey = derivedNameKey(options.clusterName, "", "names of records");
     this.#nameKey.catch(() => {});
     this.#open();

@@ -23,7 +23,10 @@ import { contentOf, RecordedVoter } from "./recorded_voter.ts";
 import type { Records } from "./records.ts";
 import { freshRecord, isBeyond } from "./witness.ts";
 
-/** How long this node holds back the witness's acknowledgements while the other node is connected, in ms. */
+/**
+ * How long the leader delays the witness's acknowledgements, in ms, so that a connected follower can
+ * acknowledge first.
+ */
 const GRACE_MS = 100;
 /** Time between two attempts to create a record, in ms. */
 const CREATE_AGAIN_MS = 1_000;
@@ -40,8 +43,8 @@ export interface PresentWitness {
 
 export interface SharedWitnessContext {
   /**
-   * The nodeId of the witness process, or a function that opens another store of records, for example in
-   * Redis.
+   * Where the witness's records are stored. A string is the nodeId of a witness process. A function opens an
+   * external store, such as Redis.
    */
   readonly witness: string | (() => Records);
   readonly clock: Clock;
@@ -55,7 +58,10 @@ export interface SharedWitnessContext {
 }
 
 export class SharedWitness {
-  /** Access to the records of a witness process; undefined if the records are in another store. */
+  /**
+   * Reads and writes the records that a witness process stores. Undefined if the records are stored
+   * elsewhere, such as in Redis.
+   */
   readonly link: LinkRecords | undefined;
   readonly #context: SharedWitnessContext;
   /** The nodeId of the witness in the list of members. */
@@ -63,7 +69,10 @@ export class SharedWitness {
   readonly #records: Records;
   /** The witnesses to which this node has sent messages: one, or two while one replaces the other. */
   readonly #voters = new Map<RaftId, RecordedVoter>();
-  /** A witness whose record this node has created, but which is not a member yet. */
+  /**
+   * A new witness that is not a member yet. This node has already created the record that stores the
+   * witness's state.
+   */
   #candidate: { readonly clusterId: string; readonly raftId: RaftId } | undefined;
   readonly #delayed = new Set<Timer>();
   /** The witness that an operator has removed. See `giveUp()`. */
@@ -88,7 +97,9 @@ export class SharedWitness {
     return this.#voters.get(raftId)?.answers === true;
   }
 
-  /** Forwards an outgoing message if it is addressed to a witness. Returns false for other messages. */
+  /**
+   * If `message` is addressed to a witness, forwards the message and returns true. Otherwise returns false.
+   */
   takes({ state }: RaftMember, message: Message): boolean {
     if (state.member(message.to)?.witness !== true) return false;
     this.#voter(state.clusterId, message.to).take(message);
@@ -117,9 +128,9 @@ export class SharedWitness {
   }
 
   /**
-   * Notes that an operator has removed the witness `raftId`. By doing so, the operator confirms that no
-   * absent node has newer log entries. Two nodes may then re-form the cluster if this node cannot get the
-   * witness's vote.
+   * Records that an operator has asked to remove the witness `raftId`. From now on, if this node cannot get
+   * the witness's vote, two connected nodes are enough to re-form the cluster. The operator must have made
+   * sure that no absent node has newer log entries.
    */
   giveUp(raftId: RaftId): void {
     this.#givenUp = raftId;
@@ -136,8 +147,9 @@ export class SharedWitness {
   }
 
   /**
-   * Returns the current witness, or a new one that is ready to be added. If there is neither, returns
-   * undefined and, in a two-node cluster, starts creating a new witness's record.
+   * Returns the cluster's current witness, or else a new witness that is ready to be added as a voter.
+   * Returns undefined if neither exists. In that case, if the cluster has two voting nodes, the call also
+   * starts to create the record for a new witness.
    */
   present(member: RaftMember): PresentWitness | undefined {
     const nodeId = this.#nodeId, { state } = member, { clusterId } = state;
@@ -182,9 +194,12 @@ export class SharedWitness {
         else member()?.raw.reportUnreachable(raftId);
       },
       recordLost: () =>
-        logger.warn("the witness has lost its record and stops voting until both nodes replace it", {
-          raftId,
-        }),
+        logger.warn(
+          "the witness has lost its record and cannot vote until both nodes agree to add it as a new member",
+          {
+            raftId,
+          },
+        ),
     });
     this.#voters.set(raftId, voter);
     return voter;
@@ -209,10 +224,12 @@ export class SharedWitness {
   }
 
   /**
-   * Deletes the records of former witnesses in two cases: the record counts as lost, or the cluster has been
-   * re-formed. In the second case, the deletion denies the old cluster's leader its quorum. All other records
-   * stay, because a node that missed the replacement of its witness needs the old record to learn that its
-   * log is behind.
+   * Deletes the record of a former witness in two cases:
+   * - The record is unusable (see `RecordedVoter.isLost`).
+   * - The cluster has been re-formed. Without the record, the old cluster's leader cannot reach a quorum.
+   *
+   * All other records stay. A node that missed the replacement of its witness needs the old record to learn
+   * that its own log is behind.
    */
   #tidy(member: RaftMember): void {
     for (const voter of this.#voters.values()) {

@@ -115,7 +115,10 @@ export function answer(record: WitnessRecord, message: Message): WitnessAnswer {
   }
 }
 
-/** Handles several messages, whose changes must become durable together. */
+/**
+ * Handles `messages` in order, and returns the final record and all replies. The caller can thus store all
+ * changes in one write.
+ */
 export function answerAll(record: WitnessRecord, messages: readonly Message[]): WitnessAnswer {
   const replies: Message[] = [];
   let current = record;

@@ -1,6 +1,6 @@
 /**
- * A witness process. It stores the state of a two-node cluster's third voter (shared_witness.ts). It is not a
- * member of the cluster itself, and uses this class in place of `RaftNode`.
+ * The class that a witness process runs in place of `RaftNode`. The process stores the state of the third
+ * voter of a two-node cluster (shared_witness.ts). The process itself is not a Raft member.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
@@ -28,7 +28,8 @@ export interface WitnessNodeContext {
   readonly clock: Clock;
   readonly logger: Logger;
   /**
-   * Called with `hasFailed` false when the node starts, and with `hasFailed` true after the disk has failed.
+   * Opens the table of witness records. `hasFailed` is false when the node starts, and true when the node
+   * reopens the table after a disk error.
    */
   readonly openTable: (hasFailed: boolean) => RecordTable | Promise<RecordTable>;
 }

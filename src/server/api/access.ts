@@ -61,9 +61,9 @@ function closed(serving: Pick<Serving, "countRejection">): AccessCheck {
 }
 
 /**
- * Refuses requests that may come from web pages: those with an `Origin` header, and those whose `Host` is not a
- * loopback name. An attacker can make another name resolve to 127.0.0.1, so that a hostile page reaches this
- * machine under that name (DNS rebinding).
+ * Refuses requests that may come from web pages: those with an `Origin` header, and those whose `Host` is not
+ * a loopback name. The `Host` check prevents DNS rebinding, in which an attacker points the domain of a
+ * hostile page at 127.0.0.1.
  */
 function notFromPages(serving: Pick<Serving, "countRejection">): AccessCheck {
   return async (c) => {

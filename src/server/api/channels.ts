@@ -8,8 +8,8 @@ import { messageOf } from "./messages.ts";
 const PAGE_CHANNELS_DEFAULT = 100;
 const PAGE_CHANNELS_MAX = 1_000;
 /**
- * The longest body of a request that subscribes a connection, in bytes. The body is the member's `info`. This
- * limit is above `INFO_BYTES_MAX` to leave room for white space in the JSON.
+ * The maximum body size of a subscribe request, in bytes. The body is the member's `info`. This limit is
+ * above `INFO_BYTES_MAX` to leave room for white space in the JSON.
  */
 const INFO_BODY_BYTES_MAX = 4_096;
 

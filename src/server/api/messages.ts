@@ -28,13 +28,14 @@ export async function postMessage(c: HttpContext, cluster: MessagesCluster): Pro
 }
 
 /**
- * `POST /api/messages`: sends one message to many connections. The status is 200 for all outcomes; the body
- * contains them.
+ * `POST /api/messages`: sends one message to many connections. Responds with 200 even if deliveries fail. The
+ * response body lists the outcome for each connection.
  */
 export async function postMessages(c: HttpContext, cluster: MessagesCluster): Promise<Response> {
   const { messageBytesMax, clock } = cluster.serving;
-  // Allows twice the maximum message size, plus room for the ids. This is enough for base64, which adds a
-  // third to the length. A text with many JSON escapes may need more, but it can be sent as base64.
+  // The body limit is twice the maximum message size, plus room for the ids. Any message fits as base64,
+  // which adds a third to its length. If JSON escapes make a text exceed the limit, the caller can use
+  // base64.
   const body = await readBody(c.req.raw, 2 * messageBytesMax + CONNECTION_IDS_BYTES_MAX, clock);
   if (body instanceof Response) return body;
   const request = parseJson(body);

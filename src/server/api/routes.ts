@@ -70,8 +70,8 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
 }
 
 /**
- * Refuses paths that cannot be decoded. Hono would use the undecoded text as an id, and another connection
- * may have that id.
+ * Refuses a path with invalid percent-encoding. Without this check, Hono would take an undecodable segment
+ * such as `%FF` literally, and the request could reach a connection whose id is "%FF".
  */
 function checkPath(c: HttpContext): void {
   const { pathname } = new URL(c.req.url);

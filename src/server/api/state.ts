@@ -134,7 +134,10 @@ function etagOf({ clusterId }: ReplicatedMap, revision: number): string {
   return `"${revision}-${clusterId}"`;
 }
 
-/** Returns the revision in `etag`, 0 for null, and undefined for an ETag of another cluster. */
+/**
+ * Returns the revision in `etag`, or undefined if `etag` is not an ETag of this cluster. If `etag` is null,
+ * returns 0, which stands for an absent key.
+ */
 function revisionOf(state: ReplicatedMap, etag: string | null): number | undefined {
   if (etag === null) return 0;
   const revision = Number(/^"([1-9]\d{0,15})-/.exec(etag)?.[1]);

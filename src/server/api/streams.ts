@@ -48,8 +48,8 @@ export async function putStreams(c: HttpContext, cluster: StreamsCluster): Promi
   const { totalBytes } = options;
   const streamed = totalBytes === undefined || c.req.query("totalBytes") !== undefined
     ? options
-    // The stream's length excludes the body's first line and its line feed. If the body is a single
-    // unterminated line, the subtraction gives -1.
+    // The body's first line and its line feed are not part of the stream. `Math.max` prevents a length of -1
+    // when the body is a single line without a line feed.
     : { ...options, totalBytes: Math.max(0, totalBytes - head.line.byteLength - 1) };
   return await streamToMany(cluster, ids, head.rest, streamed);
 }
@@ -80,7 +80,10 @@ function idsOf(c: HttpContext): string[] {
   const given = c.req.queries("ids") ?? [];
   const [list = ""] = given;
   if (given.length < 2 && list === "") {
-    throw new FlotillaError("malformed", "ids must name connections: ?ids=a,b or ?ids=a&ids=b");
+    throw new FlotillaError(
+      "malformed",
+      "the parameter ids must list at least one connection: ?ids=a,b or ?ids=a&ids=b",
+    );
   }
   return (given.length > 1 ? given : list.split(",")).map(requireConnectionId);
 }

@@ -74,8 +74,8 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
         if (refusal !== undefined) {
           return errorResponse(403, "unauthorized", refusal, { connection: "close" });
         }
-        // An `Upload` reads the rest of the body if the handler does not. It is needed only if the connection
-        // closes after the response. Otherwise, Bun itself reads the rest.
+        // The handler may leave part of the body unread. On a keep-alive connection, Bun reads that part
+        // itself. With `Connection: close`, an `Upload` has to read it.
         const closes = request.headers.get("connection")?.toLowerCase() === "close";
         const upload = closes && request.body !== null
           ? new Upload(request, request.body, settings.clock)
@@ -110,8 +110,8 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
     const former = certificate;
     certificate = next;
     try {
-      // Tries the certificate on another port first: if Bun does not accept it, this throws, and the old
-      // server keeps running.
+      // Tests the new certificate with a temporary server on a free port. If Bun rejects the certificate,
+      // `serveOn()` throws, and the old server keeps running.
       void serveOn(0).stop(true);
     } catch (thrown) {
       certificate = former;
@@ -145,7 +145,10 @@ const PATTERNS: readonly string[] = Array.from({ length: SEGMENTS_MAX + 1 }, (_,
   return count === 0 ? ["/"] : [path, `${path}/`];
 }).flat();
 
-/** Requests for paths with an empty segment or too many segments match no route, so they have no parameters. */
+/**
+ * Returns `options` with a route for each of `PATTERNS`. If a path has an empty segment or too many segments,
+ * no route matches, and the request has no `params`.
+ */
 function withRoutes(options: BunServeOptions): BunServeOptions {
   return { ...options, routes: Object.fromEntries(PATTERNS.map((pattern) => [pattern, options.fetch])) };
 }
@@ -164,7 +167,10 @@ function sentPath(url: string, params: BunRequest["params"]): string | undefined
   return isSame ? pathname : undefined;
 }
 
-/** Calls the option `refuse` if the request is a handshake. */
+/**
+ * Returns the reason why the option `refuse` rejects a WebSocket handshake. Returns undefined for allowed
+ * handshakes and for other requests.
+ */
 function refusalOf({ refuse }: ListenSettings, { headers }: Request, path = ""): string | undefined {
   if (refuse === undefined || headers.get("upgrade")?.toLowerCase() !== "websocket") return undefined;
   return refuse(path, headers.get("sec-websocket-protocol") ?? undefined);

@@ -6,8 +6,8 @@ import type { ListenSettings } from "../contract.ts";
 import { canOpen } from "./descriptors.ts";
 
 /**
- * The server closes its port when the process can open fewer files than this, and opens the port again when the
- * process can open twice as many.
+ * The server stops listening when the process has fewer free file descriptors than this. The server listens
+ * again once twice this number are free.
  */
 const FREE_DESCRIPTORS_MIN = 8;
 /** How often the number of free descriptors is checked, in milliseconds. */
@@ -40,9 +40,9 @@ export interface Accepting {
 }
 
 /**
- * Calls `serveOn` to open the port. Closes the port while there are too few free descriptors, because Bun
- * would otherwise keep trying to accept the next connection in a busy loop. Existing connections stay open
- * meanwhile, but Bun closes those that send no request within 12 s.
+ * Calls `serveOn` to open the port. Keeps the port closed whenever too few file descriptors are free, because
+ * Bun would otherwise retry `accept` in a busy loop. Closing the port leaves existing connections open, but
+ * Bun closes those that send no request within 12 s.
  */
 export function acceptWithRoom(
   serveOn: (port: number) => StoppableServer,

@@ -88,7 +88,10 @@ class Attached {
 /** The sockets that the application has upgraded and then given to the cluster. */
 const given = new WeakMap<BunWebSocket, ServerSocket>();
 
-/** Opens a socket that the application has upgraded. Its server must use the handlers of `bunSockets()`. */
+/**
+ * Takes over a socket that the application has upgraded. The application must have passed the handlers of
+ * `bunSockets()` to `Bun.serve`.
+ */
 export function openGiven(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets): void {
   const socket = adopt(ws, wanted, sockets);
   given.set(ws, socket);
@@ -120,7 +123,8 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
 ): Own & Required<BunSocketHandlers> & { readonly backpressureLimit: number } {
   return {
     ...own as Own,
-    // Switches the limit off, because Bun silently drops messages above it.
+    // 0 disables Bun's backpressure limit. With a limit, Bun silently drops messages when the send buffer is
+    // full.
     backpressureLimit: 0,
     open: (ws) => ws.data instanceof Attached ? ws.data.open(ws) : own?.open?.(ws),
     message(ws, data) {
@@ -165,11 +169,12 @@ class BunSocket implements RawSocket {
   owner: ServerSocket | undefined = undefined;
   readonly #ws: BunWebSocket;
   /**
-   * The messages held back until the end of the turn. Undefined if the next message can be sent immediately.
+   * The messages that are held back until the end of this event loop turn. If undefined, the first message
+   * of a turn is sent immediately.
    */
   #held: (string | Uint8Array<ArrayBuffer>)[] | undefined = undefined;
   #heldBytes = 0;
-  /** The turn in which a message was last sent immediately. */
+  /** The latest event loop turn in which this socket sent a message without holding it back. */
   #turn = -1;
 
   constructor(ws: BunWebSocket) {

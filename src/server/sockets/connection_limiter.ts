@@ -5,12 +5,15 @@ import { errorResponse } from "../errors.ts";
 
 /** The maximum number of addresses whose connection rate is tracked. */
 const ADDRESSES_MAX = 10_000;
-/** Refused clients are logged at most once a minute. */
+/** The rate limit for warnings about refused clients: one per minute. */
 const WARNINGS = { burst: 1, perSecond: 1 / 60 };
 /** The `Retry-After` value for refused clients, in seconds. */
 export const RETRY_AFTER = "5";
 
-/** A client that counts as connected. Pass it to `leave()` when the client is gone. */
+/**
+ * Represents one client that counts towards the connection limits. Pass this object to `leave()` when the
+ * client disconnects.
+ */
 export interface Visit {
   /** The client's address or network. Undefined if the per-address limits do not apply. */
   readonly network: string | undefined;
@@ -77,7 +80,10 @@ export class ConnectionLimiter {
   }
 }
 
-/** One client can control a whole IPv6 /64 prefix, so the prefix counts as one address. */
+/**
+ * Returns the key for the per-address limits: an IPv4 address, or the /64 prefix of an IPv6 address. One
+ * client can control a whole /64 prefix.
+ */
 function networkOf(address: string): string {
   return address.includes(":") ? String((ipNumber(address) ?? 0n) >> 64n) : address;
 }

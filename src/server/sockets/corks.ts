@@ -1,4 +1,4 @@
-/** A socket that holds back the messages of the current turn of the event loop. */
+/** A socket that buffers outgoing messages until the current turn of the event loop ends. */
 export interface Corked {
   /** Sends the messages that were held back. */
   uncork(): void;

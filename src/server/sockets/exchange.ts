@@ -17,7 +17,8 @@ import { isPlainPath } from "./plain_path.ts";
 export interface WantedUpgrade extends UpgradeOptions {
   readonly open: OpenSocket;
   /**
-   * The client's entry in the `ConnectionLimiter`. Undefined for other nodes, which are not counted.
+   * The client's entry in the `ConnectionLimiter`. Undefined if the request comes from another node, because
+   * the limiter counts only clients.
    */
   readonly visit: Visit | undefined;
 }
@@ -42,15 +43,15 @@ const VERSION = "13";
 const KEY = /^[A-Za-z0-9+/]{22}==$/;
 
 /**
- * Runs the request handler for one request, on every runtime. If the handler throws, the answer has the
- * status 500.
+ * Runs the request handler for one request. The adapters of all runtimes use this function. If the handler
+ * throws, the answer has the status 500.
  *
- * If the handler asks for an upgrade, the adapter performs it only after the handler has returned. So
- * middleware that runs after the route can still refuse the upgrade. The middleware sees an ordinary
- * response, because most runtimes cannot construct one with the status 101.
+ * The adapter performs a WebSocket upgrade only after the handler has returned, so middleware that runs after
+ * the route can still refuse the upgrade. That middleware sees an ordinary response, because most runtimes
+ * cannot construct a response with the status 101.
  *
- * `path` is the path exactly as the client has sent it. It is undefined if the runtime has changed the path in
- * `request.url` and does not show the original. Such a request is refused.
+ * `path` is the path exactly as the client sent it, or undefined if the runtime has rewritten the path and
+ * does not expose the original. The request is refused if `path` is undefined.
  */
 export async function exchange(
   settings: ExchangeSettings,
@@ -111,7 +112,7 @@ async function answerOf(
   }
 }
 
-/** An unknown address does not count as loopback. */
+/** Describes the remote end of a connection. If its address is unknown, `loopback` is false. */
 function remoteAddress(from: TcpEnd | null): RemoteAddress {
   const address = withoutPrefix(from?.address ?? "");
   return { address, port: from?.port ?? 0, loopback: isLoopback(address) };
@@ -142,7 +143,7 @@ const sent = new WeakSet<Response>();
  * @throws FlotillaError `malformed`
  */
 function sendable(response: Response): Response {
-  // Handlers in JavaScript may return anything.
+  // A handler written in plain JavaScript may return a value that is not a `Response`.
   const given: unknown = response;
   if (typeof given !== "object" || given === null || !("status" in given) || given.status === 0) {
     throw new FlotillaError(
@@ -150,8 +151,8 @@ function sendable(response: Response): Response {
       `a request handler must return a Response that can be sent, not ${shown(given)}`,
     );
   }
-  // Bun checks the body itself. On Bun, reading `response.body` would also remove the content type of a text
-  // response.
+  // Skips the check below on Bun, which detects a reused body on its own. Besides, reading `response.body` on
+  // Bun removes the content type of a text response.
   if ("Bun" in globalThis || response.body === null) return response;
   if (response.bodyUsed || response.body.locked || sent.has(response)) {
     throw new FlotillaError(

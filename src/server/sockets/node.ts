@@ -35,8 +35,8 @@ const PROGRESS_BYTES = 16_384;
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 /**
- * The server checks for header timeouts at this interval (ms), or every `heartbeatTimeoutMs` if that is
- * shorter. A request's headers must arrive within two intervals.
+ * The longest interval between two checks for request header timeouts, in ms. A shorter `heartbeatTimeoutMs`
+ * replaces this value. A request's headers must arrive within two intervals.
  */
 const HEADERS_CHECK_MS_MAX = 30_000;
 /**
@@ -106,8 +106,8 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     return outgoing.shouldKeepAlive || upload === undefined ? response : await upload.last(response);
   }, {
     overrideGlobalObjects: false,
-    // The automatic clean-up of @hono/node-server would close the connection of a client that needs more than
-    // 0.5 s for the rest of a body.
+    // Turned off because the clean-up of @hono/node-server closes the connection if the client takes more
+    // than 0.5 s to send the rest of a request body.
     autoCleanupIncoming: false,
     // The host in `Request.url` for requests without a Host header (HTTP/1.0).
     hostname: "localhost",
@@ -150,8 +150,8 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
   const handlers = await handlersOn(settings, room);
   const headersCheckMs = Math.min(settings.heartbeatTimeoutMs, HEADERS_CHECK_MS_MAX);
   const options = {
-    // With `requestTimeout: 0`, there is no time limit for bodies. Without `headersTimeout`, there would be
-    // no limit for headers either.
+    // `requestTimeout: 0` lets a body take any time. It also turns off the default timeout for headers, so
+    // `headersTimeout` must be set explicitly.
     requestTimeout: 0,
     headersTimeout: 2 * headersCheckMs,
     connectionsCheckingInterval: headersCheckMs,
@@ -337,8 +337,8 @@ class Frames {
   }
 
   /**
-   * Like `of`, for a frame that may wait long. A short frame is a view of Node's buffer pool, and would keep
-   * up to 64 KiB in memory.
+   * Like `of()`, for a frame that may stay queued for a long time. Copies a short frame out of Node's buffer
+   * pool, because a view into the pool would keep up to 64 KiB in memory.
    */
   compactOf(data: string | Bytes): Bytes | undefined {
     const frame = this.of(data);
@@ -386,7 +386,7 @@ class NodeSocket implements RawSocket {
   readonly #tcp: TcpSocket;
   readonly #shared: Shared;
   #corked = false;
-  /** Whether bytes of an earlier turn were still unwritten when the socket was last corked. */
+  /** Whether the TCP socket's write buffer already contained data when the socket was last corked. */
   #hasBacklog = false;
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
   #unwritten = 0;

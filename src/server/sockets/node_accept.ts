@@ -9,19 +9,22 @@ import { hostAndPort, localAddress } from "../address.ts";
 import type { ListenSettings } from "../contract.ts";
 
 /**
- * The size of the TCP accept queue. If unauthenticated connections keep it full, a joining node has to wait
- * behind them. With a longer queue, that wait would exceed the node's timeout of 5 s. A much shorter queue
- * would often have no room for the node.
+ * The size of the TCP accept queue. During a flood of unauthenticated connections, a joining peer's
+ * connection waits at the back of this queue. With a longer queue, the peer would time out (after 5 s) before
+ * it is accepted. A much shorter queue would often have no room for the peer's connection.
  */
 const BACKLOG = 1_024;
-/** On Deno, the listener is probed after it has accepted no connection for this long. */
+/**
+ * On Deno, `watchSilence()` opens a test connection when the listener has accepted no connection for this
+ * long.
+ */
 const SILENCE_MS = 2_000;
 /** How long the listener may take to accept the test connection that `watchSilence()` opens. */
 const ACCEPT_MS_MAX = 1_000;
 /**
- * The listener also gets at least this many turns of the event loop to accept the test connection. In an
- * overloaded process, one turn may take longer than `ACCEPT_MS_MAX`, and timers fire before connections are
- * accepted.
+ * `watchSilence()` waits at least this many turns of the event loop for the listener to accept the test
+ * connection. `ACCEPT_MS_MAX` alone is not enough: in an overloaded process, a single turn may take longer
+ * than that, and timers fire before connections are accepted.
  */
 const ACCEPT_TURNS_MIN = 10;
 
@@ -48,8 +51,8 @@ export async function acceptOn(server: Server, settings: ListenSettings): Promis
 }
 
 /**
- * When there are more than `connectionsMax` connections, closes the oldest ones without a request. So an
- * attacker cannot lock clients out by opening connections and sending nothing.
+ * Closes the oldest idle connection whenever more than `connectionsMax` connections are open. This keeps an
+ * attacker from locking clients out by opening connections and sending nothing.
  */
 export function closeIdleAbove(server: Server, connectionsMax: number): void {
   let open = 0;
@@ -87,12 +90,14 @@ function remoteEnd({ remoteAddress, remotePort }: Socket): string {
 }
 
 /**
- * Reopens the listener if it has stopped accepting connections. On Deno (2.9.5), a listener silently stops
- * accepting once the process has run out of file descriptors. To detect this, the process opens a test
- * connection to its own listener after a period without new connections. Open connections are not affected.
+ * Reopens the listener if it has stopped accepting connections. Existing connections stay open.
  *
- * Does nothing if Deno's permissions do not allow the test connection. Without permission, Deno would refuse
- * the connection, or pause the process to ask the user.
+ * On Deno (2.9.5), a listener silently stops accepting once the process has run out of file descriptors. To
+ * detect this, the process opens a test connection to its own listener after a period without new
+ * connections.
+ *
+ * Does nothing if the process lacks Deno's permission for the test connection, because Deno would refuse the
+ * connection or pause the process to ask the user.
  */
 function watchSilence(
   server: Server,
@@ -127,7 +132,7 @@ function watchSilence(
       if (++turns < ACCEPT_TURNS_MIN) return;
       endTest();
       test.destroy();
-      logger.error("reopening the listener, which no longer accepts connections", { port });
+      logger.error("the listener no longer accepts connections: reopening it", { port });
       server.close();
       server.listen(port, hostname, BACKLOG);
     });

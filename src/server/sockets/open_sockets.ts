@@ -24,7 +24,7 @@ export class OpenSockets {
   readonly #limiter: ConnectionLimiter;
   readonly #pace: Pace;
   readonly #sockets = new Set<ServerSocket>();
-  /** The sockets of `#sockets` in groups, which are checked one after the other. */
+  /** All sockets, divided into `SHARES` groups. Each tick of the heartbeat timer checks one group. */
   readonly #shares: readonly Set<ServerSocket>[] = Array.from({ length: SHARES }, () => new Set());
   #nextShare = 0;
   #nextChecked = 0;

@@ -1,9 +1,12 @@
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { ResolvedLimits } from "../limits.ts";
 
-/** The size of a burst: a client may send this many milliseconds' worth of its rate limits at once. */
+/** The burst allowance, in ms. A client may send in one burst what its rate limits allow in this time. */
 const BURST_MS = 250;
-/** The interval between measurements of event loop lag under heavy client traffic. */
+/**
+ * How often the server measures event loop lag, in ms. It measures only while client traffic is heavy or the
+ * rate limits are lowered.
+ */
 const TEST_MS = 50;
 /** The event loop counts as overloaded if a timer fires this many milliseconds late. */
 const LATE_MS = 50;
@@ -38,7 +41,8 @@ export class Pace {
   }
 
   /**
-   * Called when a client has used up its allowance. Event loop lag is measured while these calls continue.
+   * Called when a client sends heavy traffic. Starts measuring event loop lag. The measuring stops once
+   * `busy()` is no longer called and the rate limits are back at their configured values.
    */
   busy(): void {
     this.#isBusy = true;
@@ -80,7 +84,7 @@ export class Allowance {
   use(messages: number, bytes: number): number {
     this.#messages -= messages;
     this.#bytes -= bytes;
-    // The clock is only read when the allowance is used up, because this runs for every message.
+    // `use()` runs for every message, so it avoids reading the clock until the allowance is used up.
     return this.#messages >= 0 && this.#bytes >= 0 ? 0 : this.#refill();
   }
 

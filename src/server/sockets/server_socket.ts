@@ -14,9 +14,9 @@ import { Allowance, type Pace } from "./pace.ts";
 /** How long the client may take to answer a close frame. After that, the socket is terminated. */
 export const CLOSE_TIMEOUT_MS = 5_000;
 /**
- * The maximum total size of one client's messages that are still being handled, in bytes. Beyond it, the
- * server pauses reading from the client. The limit is much larger than one message, because a handler may be
- * waiting for more data from the same client, such as stream credit.
+ * The maximum total size of one client's messages that are still being handled, in bytes. Above this limit,
+ * the server stops reading from the client. That would block a handler that waits for more data from the
+ * client, such as stream credit, so the limit is much larger than one message.
  */
 const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
 /** Each message that is being handled counts as its length plus this many bytes. */
@@ -32,10 +32,10 @@ export interface RawSocket {
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /** Sends the messages that were held back for batching. */
   uncork?(): void;
-  /** Callers must pass only codes and reasons that every runtime accepts. */
+  /** Starts the closing handshake. `code` and `reason` must be valid on every runtime. */
   close(code: number, reason: string): void;
   terminate(): void;
-  /** Sends a ping. Returns false if this runtime cannot send pings, or sends them by itself. */
+  /** Sends a ping. Returns false on runtimes that cannot ping and on runtimes that ping automatically. */
   ping(): boolean;
   /**
    * Stops reading from the client, until `resume()` is called. Messages that were read already still arrive.
@@ -46,18 +46,20 @@ export interface RawSocket {
 }
 
 /**
- * The part of a socket that is the same on every runtime. It enforces the message limit and the deadline for
- * closing, throttles clients that send too fast, closes the socket if a handler fails, and emits exactly one
- * close event, after all other events. Adapters report events with `arrived()`, `received()`, `drained()`,
- * `heard()` and `ended()`, in any order and also repeatedly.
+ * The part of a socket that is the same on every runtime. It enforces the message size limit and the close
+ * timeout, throttles clients that send too fast, and closes the socket if a handler fails. It emits exactly
+ * one close event, after all other events.
+ *
+ * The runtime's adapter reports events by calling `arrived()`, `received()`, `drained()`, `heard()` and
+ * `ended()`. It may call these methods in any order, and more than once.
  */
 export class ServerSocket implements Socket {
   readonly visit: Visit | undefined;
   readonly #raw: RawSocket;
   readonly #messageBytesMax: number;
   /**
-   * The `open` handler. Set to undefined when it is called, because the handler would otherwise keep the
-   * request in memory as long as the socket.
+   * The `open` handler. Cleared when it is called, because the handler references the upgrade request and
+   * would keep that request in memory for the socket's lifetime.
    */
   #open: WantedUpgrade["open"] | undefined;
   readonly #settings: Pick<ClientSettings, "clock" | "logger">;
@@ -69,7 +71,10 @@ export class ServerSocket implements Socket {
   /** How many checks have passed since something last arrived from the client. */
   #silentChecks = 0;
   readonly #heartbeat: Bytes | undefined;
-  /** How much the client may send now. Undefined until the client sends something, to save memory. */
+  /**
+   * How much the client may send now. To save memory, this object is created only when the client first sends
+   * something.
+   */
   #allowance: Allowance | undefined;
   /**
    * The timer that resumes reading after the client has exceeded its allowance. Undefined unless the client
@@ -219,8 +224,8 @@ export class ServerSocket implements Socket {
   /** Called when the runtime has sent bytes that were buffered. */
   drained(): void {
     if (this.#state !== "open") return;
-    // Progress on a backlog shows that the client is reading, so it counts as a sign of life. A pong could
-    // come too late, because the ping is queued behind the backlog.
+    // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
+    // come too late, because the ping is queued behind the buffered data.
     if (this.#raw.bufferedBytes > 0) this.#silentChecks = 0;
     this.#handle((events) => events.drain?.());
   }
@@ -241,14 +246,15 @@ export class ServerSocket implements Socket {
    */
   check(): void {
     if (this.#state !== "open") return;
-    // While the socket was paused, the server did not read the client's pings. The heartbeat shows the
-    // client that the server is alive.
+    // A paused socket neither reads nor answers the client's pings. Sends a heartbeat so that the client does
+    // not conclude that the server is dead.
     if (this.#wasPaused && this.#heartbeat !== undefined) this.send(this.#heartbeat);
     this.#wasPaused = this.#paused;
     this.#silentChecks++;
     if (this.#silentChecks >= HEARTBEAT_CHECKS) return this.terminate();
     if (this.#silentChecks !== CHECKS_UNTIL_PING) return;
-    // No pong can arrive if no ping was sent or reading is paused, so the timeout restarts.
+    // Restart the timeout if the ping could not be sent or reading is paused. In both cases, no pong can
+    // arrive.
     if (!this.#raw.ping() || this.#paused) this.#silentChecks = 0;
   }
 
@@ -266,8 +272,8 @@ export class ServerSocket implements Socket {
   }
 
   #pauseOrResume(): void {
-    // Slow handlers do not pause a closing socket: it must still read the client's close frame, and drops all
-    // other messages anyway.
+    // A closing socket is not paused for slow handlers, because it must read the client's close frame. The
+    // handlers get no further messages from it anyway.
     const isHandlerLate = this.#state === "open" && this.#unhandledBytes > UNHANDLED_BYTES_MAX;
     const paused = this.#state !== "ended" && (isHandlerLate || this.#rest !== undefined);
     if (paused === this.#paused) return;
@@ -310,7 +316,7 @@ export class ServerSocket implements Socket {
   }
 
   #failed(thrown: unknown): void {
-    this.#settings.logger.error("closing a socket: its event handler failed", describeThrown(thrown));
+    this.#settings.logger.error("closing a socket because its event handler failed", describeThrown(thrown));
     this.close(CLOSE.internal, "a handler failed");
   }
 }

@@ -62,7 +62,8 @@ function adopt(
       return socket.bufferedBytes;
     },
     send(data) {
-      // The ws package buffers bytes without copying them, and a short view keeps its whole packet in memory.
+      // The ws package buffers `data` without copying it. If `data` is a small view of a large packet, the
+      // whole packet would stay in memory. So copy such a view if it will be buffered.
       const isKept = webSocket.on !== undefined && typeof data !== "string" && socket.bufferedBytes > 0;
       return socket.send(isKept ? compactBytes(data) : data);
     },

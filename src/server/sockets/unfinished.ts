@@ -70,8 +70,8 @@ export class UnfinishedMessages<Client> {
   #total = 0;
 
   /**
-   * `drop` must close the client's socket at once. It is called until the remaining messages together fit
-   * into `bytesMax`.
+   * While the unfinished messages together exceed `bytesMax`, `drop` is called for the client with the oldest
+   * message. `drop` must close that client's socket at once.
    */
   constructor(bytesMax: number, drop: (client: Client) => void) {
     this.#bytesMax = bytesMax;

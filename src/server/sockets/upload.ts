@@ -14,7 +14,7 @@ const PAUSE_MS_MAX = 1_000;
  */
 export class Upload {
   /**
-   * A copy of the request for the handler. The handler can cancel its body without closing the connection.
+   * A copy of the request for the handler. Cancelling the body of this copy does not close the connection.
    */
   readonly request: Request;
   readonly #read: () => Promise<{ readonly done: boolean; readonly value?: Uint8Array | undefined }>;
@@ -64,8 +64,8 @@ export class Upload {
   }
 
   /**
-   * Returns `response`, but delays its end until the body of the request has been read. Use this when the
-   * connection will close after the response.
+   * Prepares the last response before the connection closes. The returned response does not finish until the
+   * whole request body has been read.
    */
   async last(response: Response): Promise<Response> {
     if (this.#readByHandler) return response;

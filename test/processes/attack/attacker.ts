@@ -102,7 +102,7 @@ let connected = 0;
 
 function attack(): void {
   const kind = kinds[opened % kinds.length] as string;
-  // Change the port only after all kinds of attacks have used it, so that each kind reaches each node.
+  // Each port belongs to one node. Run every kind of attack against one node before moving to the next.
   const port = job.ports[Math.floor(opened / kinds.length) % job.ports.length] as number;
   opened++;
   const tcp = connect(port, "127.0.0.1", () => {

@@ -97,8 +97,8 @@ export class Publishers {
 
   publish(firstNode: string, room: string): void {
     const client = this.#clients.get(firstNode);
-    // Publish nothing while the client is disconnected: the publication would wait, and might be sent only
-    // after the node was restarted.
+    // Skips the publication if the client is disconnected. The SDK would queue the publication, and might not
+    // send it until the node has restarted.
     if (client?.connected !== true) return;
     const number = ++this.#number;
     const from = Date.now();

@@ -23,7 +23,8 @@ export type Verdict =
 /** The maximum number of search states for each key. Each state needs up to a few hundred bytes. */
 const STATES_MAX = 500_000;
 /**
- * The maximum number of operations shown in an explanation, taken from the end of the longest valid order.
+ * The explanation of a failed check shows the longest valid order of operations that the search found. Only
+ * this many operations from the end of that order are shown.
  */
 const SHOWN_OPERATIONS = 12;
 

@@ -56,13 +56,13 @@ describe("on tiny histories", () => {
   );
 
   test(
-    "with two keys and writes whose outcome is unknown, the checker accepts all linearizable histories and rejects almost all others",
+    "the checker accepts all linearizable histories and rejects almost all others (two keys, some writes with unknown outcomes)",
     () => {
       const { differ } = compare(2, 0.25);
       expect(differ.filter(([, truth]) => truth)).toEqual([]);
-      // The checker searches each key separately. So it does not notice if a write with an unknown outcome
-      // needs a revision that a write to another key also needs. Therefore it accepts a few histories that
-      // are not linearizable.
+      // The checker accepts a few histories that are not linearizable, because it checks each key separately.
+      // It may assign a revision to a write with an unknown outcome, although a write to another key already
+      // has that revision.
       expect(differ.length).toBeLessThan(TINY_SEEDS / 200);
     },
     60_000,
@@ -74,7 +74,7 @@ describe("checking random histories", () => {
     const blamed: number[] = [];
     for (let seed = 1; seed <= SMALL_SEEDS; seed++) {
       const history = randomHistory(seededRandom(seed), SMALL);
-      // Without revisions, the search may give up, but it must not reject the history.
+      // With the revisions removed, the checker may give up, but it must not report a violation.
       const without = checkLinearizable(withoutRevisions(history), WITHOUT_REVISIONS_STATES_MAX).ok;
       if (checkLinearizable(history).ok !== true || without === false) blamed.push(seed);
     }

@@ -111,7 +111,7 @@ describe("clients in simulated time", () => {
 });
 
 describe("clients in real time", () => {
-  test("clients record a linearizable history in real time", async () => {
+  test("clients that run on the system clock record a linearizable history", async () => {
     const { clients, history } = start(systemClock, 7, { ...LOSSY, delayMs: 2 });
     await until("300 writes", () => history.writes >= 300, 15_000);
     await clients.stop();
@@ -122,7 +122,7 @@ describe("clients in real time", () => {
 describe("History", () => {
   const clock = { now: () => 1_000 };
 
-  test("a history gives every call and every return its own time, in order, even if the clock does not move", async () => {
+  test("a history records calls and returns with strictly increasing times, even if the clock stands still", async () => {
     const history = new History(clock, fateOf);
     for (let number = 0; number < 3; number++) {
       await history.record(0, "k", { kind: "get" }, async () => ({ kind: "not-found" }));

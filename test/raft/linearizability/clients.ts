@@ -48,8 +48,8 @@ export interface ClientsOptions {
 /** The fractions of calls that are `get`, `set` and `compareAndSet`. The remaining calls are deletes. */
 const GETS = 0.4, SETS = 0.3, COMPARES = 0.22;
 /**
- * The fraction of compare-and-sets that expect a missing key. In addition, a client expects a missing key
- * whenever it does not know the key's revision.
+ * The probability that a compare-and-set expects revision 0, which means that the key does not exist.
+ * Otherwise it expects the revision that the client last saw, or 0 if the client knows none.
  */
 const EXPECTS_NOTHING = 0.15;
 

@@ -34,8 +34,8 @@ export class Entries {
       this.certain++;
       slots.push({ at: to, slot: index * 2 + 2 });
     });
-    // Calls have odd slots. If a call and a return have the same time, the call comes first. This makes their
-    // operations concurrent.
+    // Sorts by time. At equal times, calls (odd slots) come before returns (even slots). So two operations
+    // count as concurrent if one starts exactly when the other ends.
     slots.sort((a, b) => a.at - b.at || b.slot % 2 - a.slot % 2 || a.slot - b.slot);
     let last = 0;
     for (const { slot } of slots) {

@@ -9,7 +9,8 @@ import type { KeyValue } from "./clients.ts";
 import { type Fate, leavesUnknown } from "./history.ts";
 
 /**
- * Thrown if a request gets no answer, or if the answer has an error status that a working node may return.
+ * An expected failure of a request: no answer, or an error status that even a correct node may return, such
+ * as 503.
  */
 export class RequestError extends Error {
   readonly fate: Fate;

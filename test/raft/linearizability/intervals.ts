@@ -92,13 +92,13 @@ export function writtenRevision({ answer }: Interval): number | undefined {
 }
 
 /**
- * An operation whose answer contains a revision. `from` and `to` are copied from `interval`. For writes,
- * `disorderOf()` then narrows them.
+ * An operation whose answer contains a revision. The time range (`from`, `to`) starts as a copy of the range
+ * in `interval`. If the operation is a write, `disorderOf()` narrows the range.
  */
 interface Shown {
   readonly interval: Interval;
   readonly revision: number;
-  /** Whether the operation has written this revision. Otherwise it has only read it. */
+  /** True if the operation wrote this revision, false if the operation only read it. */
   readonly writes: boolean;
   from: number;
   to: number;

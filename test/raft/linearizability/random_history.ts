@@ -23,7 +23,8 @@ interface Pending {
 }
 
 /**
- * The probability that a step applies a delayed call whose client has already recorded an unknown outcome.
+ * The probability, per step, that a call takes effect after its client has given up and recorded the outcome
+ * as unknown.
  */
 const LATE_CHANCE = 0.02;
 /** The probability that a step takes no time, so that calls and returns can have the same time. */
@@ -106,7 +107,9 @@ export function withAnotherAnswer(random: Random, history: readonly Operation[])
   return history.map((each) => each === victim ? { ...each, answer } : each);
 }
 
-/** Removes the revisions from all answers except conflicts of compare-and-set. */
+/**
+ * Removes the revision from each `found` and `done` answer. Compare-and-set conflicts keep their revision.
+ */
 export function withoutRevisions(history: readonly Operation[]): Operation[] {
   return history.map((each) =>
     each.answer?.kind === "found" || each.answer?.kind === "done"

@@ -26,8 +26,9 @@ export interface Step {
  * Returns the register after `step`, or the same object if nothing changes. Returns undefined if `step` is
  * not possible now.
  *
- * To prune the search, it also returns undefined if a `set` or an unanswered `delete` would overwrite an
- * `unseen` write. That order is equivalent to one without the unseen write, which the search tries anyway.
+ * To prune the search, also returns undefined if a `set` or an unanswered `delete` would overwrite an
+ * `unseen` write. The overwritten write might as well never have happened, and the search tries that case
+ * anyway.
  */
 export function after(register: Register, { call, answer }: Step): Register | undefined {
   switch (call.kind) {
@@ -50,7 +51,10 @@ export function after(register: Register, { call, answer }: Step): Register | un
   }
 }
 
-/** Returns the register after a read-only operation. */
+/**
+ * Updates the register with what a read-only operation saw. Returns undefined if `answer` contradicts the
+ * register.
+ */
 function observed(register: Register, answer: Answer | undefined): Register | undefined {
   switch (answer?.kind) {
     case "not-found":

@@ -13,7 +13,10 @@ export interface Faults {
   readonly lost: number;
   /** The fraction of calls that are refused, from 0 to 1. */
   readonly refused: number;
-  /** How stale reads are, in ms. With 0, reads return the current value. */
+  /**
+   * A read returns the value that the key had this many milliseconds ago. With 0, it returns the current
+   * value.
+   */
   readonly staleMs: number;
   /**
    * If this is 3, every third write is applied again later, provided that it is a `set`. 0 means that no

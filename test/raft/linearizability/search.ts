@@ -20,7 +20,7 @@ import { after, EMPTY_REGISTER, type Register, type Step } from "./register.ts";
 export interface DeadEnd {
   readonly taken: readonly Interval[];
   readonly register: Register;
-  /** The remaining operations whose times allow them to be next, but whose answers contradict `register`. */
+  /** The operations that could come next in real-time order, but whose answers contradict `register`. */
   readonly blocked: readonly Interval[];
 }
 
@@ -116,7 +116,7 @@ function takeWhatChangesNothing(list: Entries, before: Register): Register {
       if (next === undefined || !isSame(next, register)) continue;
       register = next;
       list.take(index);
-      // Operations that were called after this one returned may now be possible.
+      // Taking this operation may unblock operations that had to come after it.
       again = true;
     }
   }
@@ -135,7 +135,10 @@ function certainOptions(list: Entries, register: Register): number[] {
   });
 }
 
-/** Returns the writes with an unknown outcome that can be next. */
+/**
+ * Returns the candidates for the next operation in the order, considering only writes whose outcome is
+ * unknown.
+ */
 function uncertainOptions(list: Entries, register: Register): number[] {
   const kinds = new Set<string>();
   const minimal = list.minimal().filter((index) => list.isTurnOf(index));
@@ -155,8 +158,8 @@ function uncertainOptions(list: Entries, register: Register): number[] {
 }
 
 /**
- * Returns whether `step`, placed directly after a write with an unknown outcome, shows the effect of that
- * write. `before` and `written` are the register before and after the write.
+ * Returns whether `step` would observe a write if it ran directly after that write. Used for writes whose
+ * outcome is unknown. `before` is the register before the write, and `written` is the register after it.
  */
 function shows(before: Register, written: Register, step: Step): boolean {
   const next = after(written, step);

@@ -85,7 +85,10 @@ function doneBefore(history: readonly Operation[], { calledAt }: Operation): Ope
   );
 }
 
-/** Finds an operation for which `answerFor` returns an answer. Starts at a random operation. */
+/**
+ * Picks an operation whose answer is to be falsified. `answerFor` returns the false answer, or undefined to
+ * skip the operation. The search starts at a random position in `history`.
+ */
 function oneOf(
   random: Random,
   history: readonly Operation[],

@@ -40,7 +40,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("a read is answered when the entry that it waits for is applied, even if that entry is empty", async () => {
+  test("a read that waits for an empty log entry completes when that entry is applied", async () => {
     const [sim, ...nodes] = await three(30);
     const leader = await sim.led();
     const [next, reader] = nodes.filter((node) => node !== leader) as [SimRaftNode, SimRaftNode];
@@ -108,7 +108,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("a call removes its listener from the caller's AbortSignal when it ends", async () => {
+  test("a finished call leaves no listener on the caller's AbortSignal", async () => {
     const sim = new SimRaft(50);
     const a = await sim.node("a");
     const { signal } = new AbortController();
@@ -122,7 +122,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("watch() reports every change in order, after the given revision", async () => {
+  test("watch() reports, in order, all changes that are newer than `afterRevision`", async () => {
     const [sim, a, b, c] = await three(34);
     await sim.settle(a.map.set("x", "1"));
     await sim.settle(a.map.set("y", "2"));
@@ -158,7 +158,7 @@ describe("the replicated map", () => {
       value?.fill(0x78);
       expect(fromUtf8((await sim.settle(b.map.get("k")))?.value ?? new Uint8Array())).toBe("v");
     }
-    // Later watches also get unmodified bytes.
+    // Overwriting the returned arrays must not change the value that a new watch reports.
     const again = await sim.settle(b.map.watch({ afterRevision: 0 }).next());
     expect(fromUtf8(again.value?.value ?? new Uint8Array())).toBe("v");
     await sim.stop();
@@ -186,7 +186,7 @@ describe("the replicated map", () => {
     const watch = c.map.watch({ afterRevision: 0 });
     const first = await sim.settle(watch.next().then(() => "change", (error) => error.code));
     expect(["change", "compacted"]).toContain(first);
-    // Node c has just started, so it received all changes in a snapshot.
+    // Node c caught up from a snapshot after its restart, so it does not have the individual changes.
     expect(first).toBe("compacted");
     await sim.stop();
   });
@@ -204,7 +204,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("without a leader, reads and writes reject at once or at their deadline, but stale reads still work", async () => {
+  test("without a leader, all reads and writes reject with `no-leader`, except for stale reads", async () => {
     const [sim, a, b, c] = await three(36);
     await sim.settle(a.map.set("k", "v"));
     await sim.settle(b.map.get("k"));
@@ -243,7 +243,8 @@ describe("the replicated map", () => {
       const writes = Array.from({ length: 300 }, () => writer.map.set("k", new Uint8Array(1_000)));
       await sim.settle(Promise.all(writes));
       expect(sim.clock.now() - from).toBeGreaterThan(1_000);
-      // Once this write is committed, any duplicate proposals are committed too and show in the commit index.
+      // This last write commits after any duplicates of the earlier proposals, so duplicates would raise the
+      // commit index that is checked below.
       await sim.settle(writer.map.set("k", "v"));
       expect(leader.map.revision).toBe(revision + 301);
       expect(leader.raft.view().commitIndex).toBe(before + 301);
@@ -251,7 +252,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("writes reach the leader without being proposed again, even if they do not all fit into the link's queue at once", async () => {
+  test("a burst of writes that is too large for the link's queue reaches the leader without retries", async () => {
     const faults = { latencyMs: 1, bytesPerSecond: 100_000_000 };
     const sim = new SimRaft(47, { features: ["lossless"], faults });
     const nodes = await sim.listed(["a", "b", "c"]);
@@ -309,7 +310,7 @@ describe("the replicated map", () => {
 });
 
 describe("leases", () => {
-  test("a lease has one holder at a time and expires unless renewed, and each new holder gets a higher fencing token", async () => {
+  test("another node can acquire a lease only after the lease has expired or been released", async () => {
     const [sim, a, b] = await three(41);
     const first = await sim.settle(a.map.acquireLease("job", { ttlMs: 2_000 }));
     expect(await sim.settle(b.map.acquireLease("job", { ttlMs: 2_000 }))).toBeUndefined();

@@ -9,7 +9,7 @@ const codeOf = (call: Promise<void>): Promise<string> => call.then(() => "done",
 const LEARNERS = (count: number) => (role: string): boolean => role === "learner" && count > 0;
 
 describe("members", () => {
-  test("five of seven nodes vote, and a learner replaces a voter that has been down for `voterReplaceAfterMs`", async () => {
+  test("a learner replaces a voter that has been down for `voterReplaceAfterMs`", async () => {
     const sim = new SimRaft(21);
     const ids = ["a", "b", "c", "d", "e", "f", "g"];
     const nodes = await sim.listed(ids, { voterReplaceAfterMs: 10_000 });
@@ -61,8 +61,8 @@ describe("members", () => {
   });
 
   test("a removed leader does not join again by itself, even if it was removed soon after the first election", async () => {
-    // `servedMs` is the time from the leader's election to its removal. For some values, the old leader
-    // learns of its removal before the other nodes have elected a new leader.
+    // `servedMs` is the time from the leader's election to its removal. The test tries several durations, to
+    // cover the case where the leader learns of its removal before a successor is elected.
     for (const servedMs of [0, 50, 1_000, 3_000]) {
       const sim = new SimRaft(39 + servedMs);
       const nodes = await sim.listed(["a", "b", "c"]);
@@ -189,7 +189,7 @@ describe("members", () => {
     await sim.stop();
   });
 
-  test("a node without a disk hands the state to a new node before it stops", async () => {
+  test("before stopping, a node without a disk transfers the replicated state to a new node", async () => {
     const sim = new SimRaft(29), a = await sim.node("a");
     await sim.led();
     await sim.settle(a.map.set("k", "v"));

@@ -54,7 +54,8 @@ describe("nodes without a disk", () => {
     await sim.clock.advance(20_000);
     expect(c.raft.view().leaderId).toBeNull();
     expect(c.raft.view().reason).toContain("b");
-    // Node b also lost its state, but now all nodes are connected.
+    // Like node a, node b restarts without its state. All three nodes are then connected, so the cluster can
+    // re-form from node c's state.
     await b.start();
     await sim.led();
     expect(await read(sim, b, "k")).toBe("kept");

@@ -102,7 +102,7 @@ describe("a node that returns", () => {
     }
   });
 
-  test("if a node was removed while it was running, it joins again with its disk after a restart", async () => {
+  test("a node that was removed while running rejoins after it restarts with its old disk", async () => {
     const sim = new SimRaft(53);
     const [a, b, c] = await sim.listed(["a", "b", "c"], { disk: true }) as Three;
     await sim.led();
@@ -118,7 +118,7 @@ describe("a node that returns", () => {
     await sim.stop();
   });
 
-  test("if a node was removed while it was stopped, it joins again with its disk as soon as it starts", async () => {
+  test("a node that was removed while stopped rejoins as soon as it restarts with its old disk", async () => {
     const sim = new SimRaft(54);
     const [a, b, c] = await sim.listed(["a", "b", "c"], { disk: true }) as Three;
     await sim.led();
@@ -131,7 +131,7 @@ describe("a node that returns", () => {
     await sim.stop();
   });
 
-  test("a node with the disk of a former cluster does not disturb the present cluster, and reports the old disk", async () => {
+  test("a node that restarts with a former cluster's disk logs the mismatch and does not disturb the current cluster", async () => {
     const sim = new SimRaft(55);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true }) as Three;
     const [a, b, c] = nodes;
@@ -155,7 +155,7 @@ describe("a node that returns", () => {
     await sim.stop();
   });
 
-  test("a node with an old disk of the same cluster does not prevent the cluster from being re-formed", async () => {
+  test("a cluster is re-formed even if one node restarts with an outdated disk from that cluster", async () => {
     const sim = new SimRaft(56);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true }) as Three;
     const [a, b, c] = nodes;
@@ -178,7 +178,7 @@ describe("a node that returns", () => {
     await sim.stop();
   });
 
-  test("the cluster recovers if a second node is lost at any moment while the first one is being replaced", async () => {
+  test("the cluster recovers if a node loses its state at any point while another node is being replaced", async () => {
     for (let moment = 200; moment < 1_200; moment += 100) {
       const sim = new SimRaft(57, { features: [], faults: { latencyMs: 40 } });
       const [a, b, c] = await sim.listed(["a", "b", "c"]) as Three;

@@ -52,7 +52,7 @@ describe("a witness in Redis", () => {
     ["only the follower accepts writes if only the follower reaches Redis", ["a"], "b"],
     ["none accepts writes if none reaches Redis", ["a", "b"], "none"],
   ];
-  test.each(cuts)("of two disconnected nodes with a witness in Redis, %s", async (_, away, who) => {
+  test.each(cuts)("in a partitioned two-node cluster with a witness in Redis, %s", async (_, away, who) => {
     const { sim, redis, nodes: [a, b] } = await recorded(52, { disk: true });
     await leadAt(sim, a);
     const leaders = new Leaders(sim, [a, b]);

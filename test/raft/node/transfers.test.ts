@@ -56,7 +56,7 @@ describe("a frame that is sent in parts", () => {
     expect(whole !== undefined && equalBytes(whole, bytes)).toBe(true);
   });
 
-  test("a large frame waits while the send queue is full, and is sent once even if send() is repeated", () => {
+  test("calling send() twice while the send queue is full sends a large frame only once", () => {
     const sender = new Transfers(5), there = new FakeSession(), bytes = new Uint8Array(100_000);
     there.result = "full";
     sender.send(there.session, "welcome", bytes);

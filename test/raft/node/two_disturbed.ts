@@ -1,15 +1,17 @@
-/** Random faults for two nodes with disks and a witness, and the guarantees that must still hold. */
+/**
+ * Injects random faults into a cluster of two nodes (with disks) and a witness, and checks Raft's guarantees.
+ */
 import { type Random, randomBelow, seededRandom } from "../../../src/lib/random.ts";
 import { Leaders, written } from "../../support/leaders.ts";
 import type { SimRaft, SimRaftNode } from "../../support/sim_raft.ts";
 
 export interface Disturbed {
   readonly sim: SimRaft;
-  /** The two nodes that hold the state. */
+  /** The two nodes that store the replicated state. Does not include the witness. */
   readonly nodes: readonly SimRaftNode[];
   /** Injects or heals one random fault. */
   disturb(random: Random): Promise<void>;
-  /** Ends all faults except those of the network between the nodes. */
+  /** Heals all faults except network faults between the two nodes. */
   calm(): Promise<void>;
 }
 

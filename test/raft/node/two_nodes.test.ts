@@ -9,8 +9,8 @@ const IDS = ["a", "b"];
 const STILL_MS = 70;
 const GOING_MS = 30;
 /**
- * If the slow node is elected, it must hand over the leadership within this time. It does so two seconds
- * after its measurements have become stable.
+ * If the slow node is elected, it must transfer leadership within this time. The transfer starts once its
+ * peer has had a clearly higher score for two seconds.
  */
 const SETTLED_MS = 15_000;
 
@@ -65,7 +65,7 @@ describe("two nodes", () => {
     85_000,
   );
 
-  test("two disconnected nodes accept no writes and have no leader, and continue when they are connected again", async () => {
+  test("a partitioned two-node cluster has no leader and accepts no writes until the partition heals", async () => {
     const sim = new SimRaft(72);
     const [a, b] = await sim.listed(IDS) as [SimRaftNode, SimRaftNode];
     await sim.led();

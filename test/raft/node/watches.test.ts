@@ -24,7 +24,7 @@ describe("a watch whose map is replaced at the same revision", () => {
     expect((await next).value).toEqual(SECOND);
   });
 
-  test("a watch ends with `compacted` if a snapshot replaces the map by one with the same revision but other content", async () => {
+  test("a watch ends with `compacted` if a snapshot changes the map's content but not its revision", async () => {
     const watches = new Watches(() => {});
     watches.restored(written("first").state);
     const idle = watches.watch({}, 1), waiting = watches.watch({}, 1).next();

@@ -58,7 +58,7 @@ describe("a witness process", () => {
     await sim.stop();
   });
 
-  test("a witness process rejects calls that need the replicated map or concern the leadership", async () => {
+  test("a witness process refuses `map` and transferLeadership() with the error `unsupported`", async () => {
     const { sim, nodes: [, , w] } = await witnessed(32);
     let thrown: unknown;
     try {
@@ -206,7 +206,7 @@ describe("a witness process", () => {
     await sim.stop();
   });
 
-  test("if two nodes lost their state and form a new cluster, their witness process gets a vote in it", async () => {
+  test("a witness process becomes a voter in the new cluster that two nodes form after losing their state", async () => {
     const { sim, nodes: [a, b, w] } = await witnessed(37);
     await a.kill();
     await b.kill();
@@ -253,7 +253,7 @@ describe("a witness process", () => {
 });
 
 describe("two witness processes", () => {
-  test("if two nodes are configured with different witnesses, only one witness votes, and the nodes still accept writes if both witnesses fail", async () => {
+  test("only one witness votes if two nodes are configured with different witnesses", async () => {
     const sim = new SimRaft(40), ids = ["a", "b", "v", "w"];
     for (const nodeId of ids) {
       const nodes = ids.filter((other) => other !== nodeId && other !== "v" && other !== "w");

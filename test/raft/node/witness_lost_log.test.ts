@@ -72,7 +72,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
     },
   );
 
-  test("if the surviving node lacks the latest entry, there is no leader until the other returns", async () => {
+  test("if the surviving node lacks the latest entry, there is no leader until the crashed node restarts", async () => {
     const { sim, nodes } = await witnessed(kind, 62, { disk: true });
     const [leader, other] = await leaderFirst(sim, nodes);
     sim.hub.cut(leader.nodeId, other.nodeId);
@@ -136,7 +136,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
   );
 
   test(
-    "no acknowledged write is lost if the leader is killed while it is connected to the other node",
+    "killing the leader loses no acknowledged write if the two nodes were connected at the time",
     async () => {
       const random = seededRandom(66);
       let writes = 0;
@@ -168,7 +168,8 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
   test(
     "the nodes elect a leader again after the leader was killed during writes and restarted without its log",
     async () => {
-      // Both the short and the long range include seed 8, which makes the nodes re-form their cluster.
+      // Seed 8 makes the nodes re-form their cluster, so both `npm test` and `npm run verify` include that
+      // seed.
       const first = scale(7, 1), last = scale(8, 150);
       let slowestMs = 0, reformed = 0;
       for (let seed = first; seed <= last; seed++) {

@@ -91,7 +91,8 @@ describe("three nodes of three runtimes with storage", () => {
       const [first = [], ...others] = await readEverywhere(stores, history);
       for (const other of others) expect(other).toEqual(first);
       const operations = history.operations();
-      // The last reads began after all writes had ended, so a lost write also fails this check.
+      // This check detects lost writes too, because the history ends with reads that began after all writes
+      // had ended.
       expectLinearizable(operations);
       electionsMs.sort((a, b) => a - b);
       report("leader kills", {

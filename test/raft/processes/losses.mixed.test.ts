@@ -43,7 +43,7 @@ async function returned(fleet: StateFleet, node: StateNode): Promise<void> {
 
 describe("three nodes of three runtimes", () => {
   test(
-    "a node rejoins the cluster if it restarts with its disk at another address",
+    "a node that keeps its disk rejoins the cluster after it restarts on a different port",
     async () => {
       await using fleet = await StateFleet.start(RUNTIMES, { storage: true });
       const ledger = new Ledger();
@@ -61,7 +61,7 @@ describe("three nodes of three runtimes", () => {
   );
 
   test(
-    "nodes with storage keep their state when all are killed at once, and when their disks are wiped in turn",
+    "a cluster with storage keeps its state through a crash of all nodes and the later loss of one disk at a time",
     async () => {
       await using fleet = await StateFleet.start(RUNTIMES, { storage: true });
       const ledger = new Ledger();
@@ -86,7 +86,7 @@ describe("three nodes of three runtimes", () => {
   );
 
   test(
-    "nodes without storage keep their state when restarted in turn, and when two of three restart at once",
+    "a cluster without storage keeps its state through rolling restarts and when two of its three nodes restart together",
     async () => {
       await using fleet = await StateFleet.start(RUNTIMES);
       const ledger = new Ledger();

@@ -77,8 +77,8 @@ export class StateNode {
   }
 
   /**
-   * Changes the port on which the node listens after its next start. The other nodes' lists keep the old
-   * port.
+   * Changes the port on which the node listens after its next start. The other nodes are still configured
+   * with the old port.
    */
   moveTo(port: number): void {
     if (this.running) throw new Error(`${this.nodeId} is running: kill it before it moves to another port`);
@@ -186,8 +186,8 @@ export class StateFleet implements AsyncDisposable {
   }
 
   /**
-   * Waits until `condition` is true. If it times out or throws, the error shows each node's current view of
-   * the cluster.
+   * Waits until `condition` is true. Rejects if `limitMs` passes first or `condition` throws. The error shows
+   * each node's current view of the cluster.
    */
   async until(
     what: string,

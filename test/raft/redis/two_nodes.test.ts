@@ -146,7 +146,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
   };
 
   test(
-    "at most one of two disconnected nodes accepts writes, and both refuse writes while Redis is unresponsive",
+    "two nodes that are cut off from each other both refuse writes while their Redis witness is unresponsive",
     async () => {
       await using pair = await Pair.start(redis.url);
       await pair.together();

@@ -31,8 +31,7 @@ export function runQuorum({ command }: Directive): string {
     const input = words.map((word) => AS_NUMBERS[word] ?? word).join(" ");
     return `error: mismatched input (explicit or _) for voters map[${known}]: [${input}]`;
   }
-  // `words` has one vote or log index for each voter, in the order of `ids`. `_` means that the voter has not
-  // answered.
+  // `words[i]` is the vote or log index of voter `ids[i]`, or "_" if that voter has not answered.
   const said = new Map(
     ids.map((id, place) => [id, words[place] ?? "_"] as const).filter(([, word]) => word !== "_"),
   );

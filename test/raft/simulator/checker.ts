@@ -53,7 +53,8 @@ export class Checker {
       seen = { run, term, commit: 0, role: "follower", lastIndex: 0, lastTerm: 0 };
       this.#seen.set(raftId, seen);
     }
-    // After a crash, a member may have lost a term that it had never sent to another member.
+    // After a crash, a member may restart with a lower term, but not lower than any term that it has sent in
+    // a message.
     const lowest = run === seen.run ? seen.term : this.promises.sentTerm(raftId);
     if (term < lowest) fail("terms never decrease", `member ${raftId} went from ${lowest} to ${term}`);
     if (run === seen.run && commit < seen.commit) {
@@ -174,7 +175,10 @@ export class Checker {
     this.#history.commit(entry, byTerm);
   }
 
-  /** Checks that every current leader of a term after `byTerm` has the newly committed entry. */
+  /**
+   * Checks leader completeness: every leader whose term is above `byTerm` must have the newly committed
+   * entry.
+   */
   #checkLaterLeaders(index: number, entryTerm: number, byTerm: number): void {
     for (const { raw, raftId } of this.#machines) {
       const status = raw?.status();

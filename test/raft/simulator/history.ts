@@ -66,9 +66,9 @@ export class History {
   }
 
   /**
-   * Returns the index of the last entry that a leader of `term` must have had when it was elected. This is
-   * the last entry that a leader of an earlier term committed. Entries that were committed in `term` or later
-   * do not count: they may exist already, because the simulator may notice the new leader late.
+   * Returns the index of the last entry that was committed in a term before `term`. The leader of `term` must
+   * have had this entry when it was elected. The index can be lower than `maxCommitted`, because a new leader
+   * may commit entries before the simulator notices the election.
    */
   lastBefore(term: number): number {
     let index = this.maxCommitted;

@@ -123,8 +123,8 @@ function healQuorum(world: World): Machine[] | undefined {
   }
   if (!voterSets.every((voters) => isQuorum(voters, healed))) return undefined;
   network.heal();
-  // Without `checkQuorum`, a member that receives nothing but can still send would disturb the other
-  // members.
+  // A member that can send but not receive keeps starting elections. Only `checkQuorum` protects the cluster
+  // from such a member, so this fault is injected only with that option.
   const mayTalk = world.plan.options.checkQuorum === true;
   for (const machine of machines) {
     if (healed.includes(machine)) {

@@ -34,8 +34,8 @@ export class Promises {
   }
 
   /**
-   * Checks a message that is being sent: after a crash, the member must still know the term, the vote and the
-   * entries that the message confirms.
+   * Checks that the term, the vote and the entries that an outgoing message confirms are already durable on
+   * the sender's disk.
    */
   sends(machine: Machine, message: Message): void {
     const { disk, raftId } = machine;

@@ -12,7 +12,7 @@ const release = (replica: Replica, name: string, token: number): Result | undefi
 const FIRST = FORMATION.tokenFloor + 1;
 
 describe("leases", () => {
-  test("the first lease gets the token `tokenFloor` + 1, and counts as user data although the map is unchanged", () => {
+  test("the first lease gets the token `tokenFloor` + 1", () => {
     const replica = new Replica();
     expect(acquire(replica, "n", "a")).toEqual({ kind: "leased", token: FIRST, ttlMs: 1_000 });
     const lease = { name: "n", holder: "a", token: FIRST, ttlMs: 1_000, renewedAt: 1 };
@@ -74,7 +74,7 @@ describe("leases", () => {
     expect(expire(FIRST, 2)).toEqual({ kind: "not-found" });
   });
 
-  test("the tokens of leases keep increasing across all names, snapshots and re-formed clusters", () => {
+  test("each new lease gets a higher token than all earlier leases, even after a snapshot is restored or the cluster is re-formed", () => {
     let replica = new Replica();
     const tokens: number[] = [];
     for (let round = 0; round < 30; round++) {
@@ -83,8 +83,8 @@ describe("leases", () => {
       if (result?.kind === "held") release(replica, `n-${round % 4}`, result.token);
       if (round % 5 === 4) replica = replica.restored();
       if (round % 10 !== 9) continue;
-      // After round 9, the cluster is re-formed with a `tokenFloor` below the latest token. The next token
-      // must still be higher than the latest one.
+      // In round 9, re-forms the cluster with a `tokenFloor` that is lower than the latest token. Tokens must
+      // keep increasing even then.
       const tokenFloor = round === 9 ? 5 : round * 1_000;
       replica = new Replica(replica.state.reform({ clusterId: `c-${round}`, tokenFloor, members: [] }));
     }

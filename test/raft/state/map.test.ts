@@ -19,7 +19,7 @@ const text = (replica: Replica, key: string): string | undefined => {
 };
 
 describe("the map", () => {
-  test("a new map has no keys and the revision 0, and has never had user data", () => {
+  test("a new map is empty and at revision 0", () => {
     const { state } = new Replica();
     expect([state.revision, state.size, state.stateBytes, state.hasUserData]).toEqual([0, 0, 0, false]);
     expect(state.get("a")).toBeUndefined();

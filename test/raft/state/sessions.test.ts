@@ -103,7 +103,7 @@ describe("sessions", () => {
     expect(replica.equals(before)).toBe(true);
   });
 
-  test("a session keeps its results if it is opened again", () => {
+  test("opening an existing session again does not erase its cached results", () => {
     const replica = opened(7);
     replica.apply(set("a"), 7, 1);
     expect(replica.result(open(7))?.kind).toBe("done");

@@ -27,7 +27,7 @@ describe("the history of WatchHub", () => {
     expect(hub.revision).toBe(5);
   });
 
-  test("when asked for the changes after a future revision, WatchHub returns none until the map has passed that revision", () => {
+  test("a watch that starts after a future revision gets no changes until the map has passed that revision", () => {
     const hub = filled(0, 5);
     expect(since(hub, 7)).toEqual([]);
     for (const revision of [6, 7, 8]) hub.push(change(revision));
@@ -60,7 +60,7 @@ describe("the history of WatchHub", () => {
     expect(since(hub, 9)).toEqual([10]);
   });
 
-  test("WatchHub drops all earlier changes when a new change skips revisions", () => {
+  test("WatchHub discards its history when it sees a gap in the revisions", () => {
     const hub = filled(0, 5);
     hub.push(change(8));
     expect([since(hub, 5), since(hub, 7), hub.revision]).toEqual(["compacted", [8], 8]);
@@ -103,7 +103,7 @@ describe("WatchHub.wake()", () => {
     expect(woken).toEqual(["a"]);
   });
 
-  test("WatchHub.wake() still calls a watcher that was added twice and removed once", () => {
+  test("WatchHub.wake() calls a watcher that was added twice but removed only once", () => {
     const hub = new WatchHub(0);
     let woken = 0;
     const wake = (): void => void woken++;

@@ -66,7 +66,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     other.close();
   });
 
-  test("a storage returns the content of the `Ready` that was written", async () => {
+  test("a storage returns the hard state and the entries that were written to it", async () => {
     const storage = await filled();
     expect(storage.initialState()).toEqual({
       hardState: { term: 3, vote: 2, commit: 4 },
@@ -123,7 +123,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a repeated compaction changes nothing, and neither does one with an older snapshot", async () => {
+  test("compact() changes nothing when it is repeated or given an older snapshot", async () => {
     const storage = await filled();
     storage.compact(snapshotOf(4, 2), 3);
     const before = contentOf(storage);
@@ -134,7 +134,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a storage can start in a new cluster with a snapshot and keeps its raftId", async () => {
+  test("a storage keeps its raftId when it starts in a new cluster from a snapshot", async () => {
     const storage = await filled();
     const { raftId } = storage;
     storage.begin(OTHER_CLUSTER, snapshotOf(7, 5));
@@ -199,7 +199,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     },
   );
 
-  test("a storage refuses entries before it belongs to a cluster", async () => {
+  test("a storage that does not belong to a cluster yet refuses entries", async () => {
     const storage = await kind.open();
     storage.write(ready({}));
     refuses(

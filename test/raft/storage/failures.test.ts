@@ -129,7 +129,7 @@ describe("a disk that is not mounted any more", () => {
 });
 
 describe("a database that was closed", () => {
-  test("if the database was closed, a write to the storage fails, but the storage can still be closed", async () => {
+  test("after the underlying database is closed, writes fail and storage.close() does not throw", async () => {
     const { db, storage } = await open();
     const before = contentOf(storage);
     db.close();

@@ -1,4 +1,4 @@
-/** Folders and files for storages under test. */
+/** Temporary folders and files for the tests of Raft's storage. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** The records that a witness process stores for clusters, in memory and on its disk. */
+/** Tests how a witness process stores its records, both in memory and on disk. */
 import { afterAll, describe, expect, test } from "bun:test";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
@@ -63,7 +63,7 @@ test("a node can use one folder as a member, then as a witness, and then as the 
   again.close();
 });
 
-test("if only a witness has used a folder, a member finds no cluster and an empty log there", async () => {
+test("a Raft member that opens a witness's data folder starts with no cluster and an empty log", async () => {
   const folder = emptyFolder(), table = await recordsIn(folder);
   table.create("r", "1");
   table.close();

@@ -27,7 +27,8 @@ interface Filled {
 let original: Promise<Filled> | undefined;
 
 /**
- * Copies node a's closed storage file (about 100 KB) to a new folder. Returns the paths and the content hash.
+ * Creates a folder with a copy of a prefilled database (about 100 KB) for node "a". Returns the folder, the
+ * file and the hash of the content.
  */
 async function filledFolder(): Promise<Filled> {
   const { file, digest } = await (original ??= fill(emptyFolder()));
@@ -116,7 +117,7 @@ describe("the file of a member's storage", () => {
     again.close();
   });
 
-  test("without `mustSync`, a new vote is still written to the file at once, but a new commit index waits for the next change", async () => {
+  test("without `mustSync`, a new vote is written to the file at once, but a new commit index is deferred until the next write to the file", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     const write = (term: number, commit: number, entries: readonly Entry[] = []): void =>
@@ -204,7 +205,7 @@ describe("a nodeId", () => {
 });
 
 describe("the data of a former cluster", () => {
-  test("a former cluster's data is kept in a separate file after a reset or a start in another cluster", async () => {
+  test("reset() and begin() keep the former cluster's data in a separate file", async () => {
     const { folder, file, digest } = await filledFolder();
     const aside = `raft-a~${CLUSTER}.old.db`;
     const storage = await openIn(folder);
@@ -328,7 +329,7 @@ describe("a storage file", () => {
     [
       "has an entry at the wrong index",
       "UPDATE entry SET position = position + 1000 WHERE position = (SELECT max(position) FROM entry)",
-      "is in the row of entry",
+      "is stored in the table row for entry",
     ],
     [
       "has an entry with invalid bytes",

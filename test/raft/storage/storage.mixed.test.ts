@@ -47,8 +47,8 @@ class Expected {
   }
 
   /**
-   * Identifies the last stored change from the content hash `digest`. It must be `kept` (the last
-   * acknowledged change) or `kept + 1`. Throws otherwise.
+   * Returns the number of the last stored change, given the hash (`digest`) of the storage's content. Throws
+   * unless that number is `kept` (the last acknowledged change) or `kept + 1`.
    */
   async lastOf(digest: string, kept: number): Promise<number> {
     for (const number of [kept, kept + 1]) if (await this.after(number) === digest) return number;

@@ -1,4 +1,7 @@
-/** A storage may delay writing a new commit index until the next change, unless a `Ready` has `mustSync`. */
+/**
+ * Tests when a new commit index reaches the disk. If a `Ready` has `mustSync`, the storage must write the
+ * index at once. Otherwise, the storage may write the index together with the next change.
+ */
 import { afterAll, describe, expect, test } from "bun:test";
 import { copyFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +23,7 @@ async function commitAfterCrash(folder: string): Promise<number | undefined> {
 }
 
 describe("storage in SQLite", () => {
-  test("an empty `Ready` with `mustSync` makes the previous commit index durable", async () => {
+  test("an empty write with `mustSync` syncs a commit index that was written earlier to disk", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     storage.begin(CLUSTER, snapshotOf(1, 1));

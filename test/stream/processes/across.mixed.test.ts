@@ -9,7 +9,7 @@ import { StreamFleet } from "./stream_fleet.ts";
 const LONG_BYTES = scale(8, 1_024) * 1_048_576;
 const PATIENCE_MS = 170_000;
 
-/** All pairs of runtimes for the sending node and the client's node. The client runs on the third runtime. */
+/** All ways to assign three different runtimes to the sending node, the client's node and the client. */
 const PAIRS = RUNTIMES.flatMap((from) =>
   RUNTIMES.filter((to) => to !== from).map((to) => {
     const client = RUNTIMES.find((each) => each !== from && each !== to) as Runtime;
@@ -59,7 +59,7 @@ describe.each(PAIRS)(
     );
 
     test(
-      "a stream between runtimes arrives as one message of 8 MiB at a client without the SDK",
+      "a client without the SDK receives an 8 MiB stream from another runtime as one message",
       async () => {
         const [key, bytes] = [`${pair}-message`, 8 * 1_048_576];
         await fleet.node(client).receive({ key, sdk: false, bytes }, fleet.node(to));

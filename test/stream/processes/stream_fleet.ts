@@ -32,7 +32,7 @@ export interface Sent extends StreamResult {
   readonly grownBytes: number;
 }
 
-/** A request to connect a client and to receive a stream. */
+/** The arguments of the command that connects a client and waits until the client has received a stream. */
 export interface Receiving {
   readonly key: string;
   readonly url: string;

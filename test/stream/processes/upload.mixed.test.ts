@@ -29,7 +29,7 @@ beforeAll(async () => {
 }, PATIENCE_MS);
 afterAll(() => fleet[Symbol.asyncDispose]());
 
-/** Runs curl, and passes data to it as fast as curl reads them. */
+/** Runs curl and writes an upload to its standard input, as fast as curl can read. */
 class Curl {
   readonly #child: ChildProcess;
   readonly #hash = createHash("sha256");

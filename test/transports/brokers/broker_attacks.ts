@@ -1,6 +1,6 @@
 /**
- * Tests with attackers who can read all messages at the brokers of a cluster and publish their own, in real
- * time.
+ * In these tests, an attacker can read all messages at a cluster's brokers and can publish forged ones. The
+ * tests use the real clock.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { hex, utf8 } from "../../../src/lib/bytes.ts";
@@ -59,7 +59,8 @@ export function survivesAttacks(rabbitMq: () => RabbitMq): void {
       spies: () => [spyOnRedis(redis), spyOnRabbitMq(rabbitMq())],
     },
   ];
-  // The `hybrid` case exercises both brokers, so `npm test` skips the other cases.
+  // `npm test` runs only the `hybrid` case, which covers both Redis and RabbitMQ. A full run also tests each
+  // broker alone.
   if (full) {
     places.push({
       name: "redis",
@@ -176,7 +177,7 @@ function attacks(place: Place): void {
             }
             break;
           default:
-            // Replay the message on a random channel, which may be on the other broker.
+            // Replay the message on a random channel of any broker.
             await other.spy.publish(other.channel, message);
         }
         await spy.publish(channel, altered);
@@ -223,8 +224,8 @@ function attacks(place: Place): void {
             "wrong-version": 0,
             "id-in-use": 0,
           });
-          // The count of packets from unknown senders may be above 0, because a node's first packet can arrive
-          // before its introduction.
+          // Does not check the count of packets from unknown senders, because a node's first packet can
+          // overtake the message that introduces the node.
           expect(node.stats().links.transport).toMatchObject({ forged: 0, "own-id": 0 });
         }
       }

@@ -166,9 +166,11 @@ export class BrokerCluster implements AsyncDisposable {
   }
 
   /**
-   * Stops sending and waits for the outcome of every message and of the stream. In the result, `wrong` lists
-   * the violations, `delivered` and `other` count the messages by outcome, and `stream` is the stream's
-   * outcome.
+   * Stops sending and waits until all messages and the stream have an outcome. Returns:
+   * - `wrong`: the violated guarantees.
+   * - `delivered`: the number of delivered messages.
+   * - `other`: the number of messages with any other outcome.
+   * - `stream`: the stream's outcome.
    */
   async verdict(): Promise<
     { wrong: string[]; delivered: number; other: number; stream: string | undefined }

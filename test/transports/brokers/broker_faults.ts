@@ -1,4 +1,4 @@
-/** Tests that every broker transport must pass: a cluster recovers from faults of its brokers. */
+/** Shared tests for all broker transports. They check that a cluster recovers from faults of its brokers. */
 import { describe, expect, test } from "bun:test";
 import type { ClusterOptions } from "../../../src/cluster/options.ts";
 import { systemClock } from "../../../src/lib/clock.ts";

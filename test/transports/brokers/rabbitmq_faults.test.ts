@@ -1,4 +1,6 @@
-/** Tests how clusters handle failures of RabbitMQ and attacks through it, in real time. */
+/**
+ * Tests how clusters handle RabbitMQ failures and attackers who have access to the broker. Runs in real time.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { openAmqp } from "../../../transports/brokers/amqp.ts";
 import type { OpenPipe } from "../../../transports/brokers/amqp_pipe.ts";
@@ -59,8 +61,8 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
       },
     },
   ]);
-  // In `npm test`, only Redis is killed during an election, because Redis restarts a hundred times faster
-  // than RabbitMQ.
+  // This test runs only with FLOTILLA_FULL=1, because RabbitMQ restarts a hundred times more slowly than
+  // Redis. `npm test` covers the same scenario with Redis.
   if (full) survivesElections("rabbitmq", overTcp, killed);
 
   const deleteExchange = evaluate(
@@ -109,7 +111,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
     await connection.close();
   });
 
-  test("a short message does not hold a large buffer while it is queued", async () => {
+  test("a short message in the send queue does not keep a large buffer in memory", async () => {
     const { connection, buffers } = await connected();
     buffers.length = 0;
     await Promise.all(Array.from({ length: 100 }, () => connection.publish("x:y", new Uint8Array(60))));

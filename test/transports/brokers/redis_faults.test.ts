@@ -67,7 +67,8 @@ describe.skipIf(withoutBrokers)("Redis", () => {
       for (const nodeId of ["a", "b"]) {
         await cluster.add(nodeId, {
           transportType: "redis",
-          // Redis has no password here, so it accepts any password for its default user.
+          // This test's Redis server does not require a password, so the user `default` can log in with any
+          // password.
           redisConnectionString: `redis://default:hidden@127.0.0.1:${port}`,
         });
       }

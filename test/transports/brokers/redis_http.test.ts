@@ -6,7 +6,9 @@ import { until, within } from "../../support/until.ts";
 
 const CLOSE_MS = 2_000;
 
-/** Starts an endpoint whose streams confirm the subscription and never end. */
+/**
+ * Starts a fake Redis HTTP endpoint. It confirms each subscription and then keeps the response open forever.
+ */
 async function startEndless() {
   const open = new Set<string>();
   const listener = await listen({

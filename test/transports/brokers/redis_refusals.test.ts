@@ -37,7 +37,7 @@ describe.skipIf(withoutBrokers)("a connection to Redis", () => {
   }, PATIENCE_MS);
 
   test(
-    "connecting to a Redis replica fails, and an open connection is closed when Redis becomes a replica",
+    "a node refuses to use a Redis replica, even if Redis became a replica after the node connected",
     async () => {
       await using master = await startRedis();
       await using replica = await startRedis();

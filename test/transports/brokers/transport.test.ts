@@ -98,7 +98,7 @@ describe("BrokerTransport", () => {
     expect(() => new Station(world, "a", { secret: undefined, dev: true })).not.toThrow();
   });
 
-  test("a broker transport ends the discovery of other nodes soon after the first answer, or after half a second without an answer", async () => {
+  test("discovery over a broker ends soon after the first node answers, or after half a second if no node answers", async () => {
     const { clock, broker } = await two();
     for (const [world, ms] of [[broker, 100], [new FakeBroker(clock), 500]] as const) {
       const late = new Station({ broker: world, clock }, "late");
@@ -193,7 +193,7 @@ describe("BrokerTransport", () => {
     expect([broker.open, clock.timers]).toEqual([0, 0]);
   });
 
-  test("a broker transport reconnects when the broker stops delivering echoes, but not when peers are merely idle", async () => {
+  test("a broker transport reconnects when its own test messages (echoes) stop coming back, but not when peers are merely idle", async () => {
     const { clock, broker, a } = await two();
     await clock.advance(30_000);
     expect(broker.attempts.length).toBe(2);
@@ -211,7 +211,7 @@ describe("BrokerTransport", () => {
     expect(broker.attempts.length).toBe(before);
   });
 
-  test("a broker transport bounds its send queue and reconnects when the broker stops accepting messages", async () => {
+  test("when the broker stops accepting messages, the transport keeps its send queue bounded and reconnects", async () => {
     const { clock, broker, a } = await two();
     broker.publishing = "stuck";
     const packet = new Uint8Array(131_072);
@@ -288,7 +288,7 @@ describe("BrokerTransport", () => {
     expect(a.has("a: me")).toBe(false);
   });
 
-  test("a broker transport ignores forged and altered introductions, and decrypts at most about a thousand in a second", async () => {
+  test("a broker transport ignores forged discovery messages, and limits how many it decrypts per second", async () => {
     const { clock, broker, a } = await two();
     const discovery = broker.published.find(({ message }) => message[0] === 0x12)?.channel;
     const note = broker.published.findLast(({ channel, message }) =>
@@ -311,7 +311,7 @@ describe("BrokerTransport", () => {
     expect(a.transport.counters().flood >= 1_900).toBe(true);
   });
 
-  test("a broker transport answers a repeated request for its introduction only a few times a second, even if an outsider replays the request", async () => {
+  test("a broker transport rate-limits its answers when an attacker replays a request for its introduction", async () => {
     const { clock, broker, a } = await two();
     const asking = broker.published.find(({ message }) => message[0] === 0x12);
     await clock.advance(2_000);
@@ -339,7 +339,7 @@ describe("BrokerTransport", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("a broker transport introduces itself only when it is also connected to the broker that carries packets", async () => {
+  test("a transport with separate brokers for discovery and packets does not announce its node until both are connected", async () => {
     const clock = newClock();
     const discovers = new FakeBroker(clock), carries = new FakeBroker(clock);
     carries.state = "refuses";
@@ -359,7 +359,7 @@ describe("BrokerTransport", () => {
     await transport.stop();
   });
 
-  test("a broker transport keeps a node's new channel when it evicts that node's old channel", () => {
+  test("evicting a peer's old channel from the peer table does not remove the peer's new channel", () => {
     const peers = new BrokerPeers();
     for (const channel of ["former", "new"]) peers.introduce("a", channel);
     for (let guest = 1; guest < 4_096; guest++) peers.introduce(`guest ${guest}`, `channel ${guest}`);
