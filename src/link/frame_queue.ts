@@ -2,6 +2,9 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { MESSAGES, type Session } from "./contract.ts";
 
+/** Counted for each queued frame in addition to its bytes, because its objects take memory too. */
+const FRAME_OVERHEAD_BYTES = 256;
+
 /** A frame in two parts, so that `payload` need not be copied for each node. */
 export interface Frame {
   readonly head: Bytes;
@@ -29,7 +32,7 @@ export class FrameQueue {
   send(frame: Frame): boolean {
     if (sizeOf(frame) > this.session.frameBytesMax) return false;
     if (this.#queue.size === 0 && this.#handOver(frame)) return true;
-    if (!this.#budget.take(sizeOf(frame))) return false;
+    if (!this.#budget.take(sizeOf(frame) + FRAME_OVERHEAD_BYTES)) return false;
     this.#queue.add(frame);
     return true;
   }
@@ -44,7 +47,7 @@ export class FrameQueue {
 
   /** Removes the frame from the queue if it was not sent yet. */
   unqueue(frame: Frame): void {
-    if (this.#queue.delete(frame)) this.#budget.give(sizeOf(frame));
+    if (this.#queue.delete(frame)) this.#budget.give(sizeOf(frame) + FRAME_OVERHEAD_BYTES);
   }
 
   #handOver({ head, payload }: Frame): boolean {

@@ -865,6 +865,24 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
+  test("the queue for a suspect node counts the memory of empty publications", async () => {
+    await using it = await world({ peerTimeoutMs: 20_000 });
+    const { sim, a, c } = it;
+    const room = a.cluster.channel("news");
+    let heard = 0;
+    c.cluster.channel("news").on("message", () => heard++);
+    await sim.clock.advance(100);
+    sim.hub.partition([["a", "b"], ["c"]]);
+    await sim.clock.runUntil(() => a.cluster.view().nodes.some(({ status }) => status === "suspect"));
+    // The first publication fills the lane. The second one leaves 10 kB of the queue free.
+    const long = ROUTER_DEFAULTS.waitingBytesMax - 10_000;
+    for (const length of [long, long, ...Array(100).fill(0)]) await room.publish(new Uint8Array(length));
+    sim.hub.heal();
+    await sim.clock.runUntil(() => heard > 2);
+    await sim.settle(room.publish("last"));
+    expect(heard).toBeLessThan(50);
+  });
+
   test("if a node starts during a partition, SDK clients are later warned of missed publications; a normal start causes no warning", async () => {
     await using it = await world();
     const { sim, a } = it;
