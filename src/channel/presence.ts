@@ -100,15 +100,12 @@ export class Presence {
         const since = this.#silentSince.get(nodeId);
         return since === undefined ? 0 : this.#clock.now() - since;
       };
-      const emit: PresenceListener = (event, member) => {
-        for (const each of [...listeners]) this.#claims.guard(event, () => each(event, member));
-      };
       const attendance = new Attendance(
         this.#clock,
         leaveDelayMs,
         this.members(channel),
         silentMsOf,
-        emit,
+        this.#emitterFor(listeners),
       );
       this.#watches.set(channel, watch = { attendance, listeners });
     }
@@ -118,6 +115,22 @@ export class Presence {
       if (!listeners.delete(listener) || listeners.size > 0) return;
       attendance.stop();
       this.#watches.delete(channel);
+    };
+  }
+
+  /**
+   * Returns a function that calls all listeners. If a listener causes another event, for example by
+   * unregistering a connection, that event waits until every listener has received the current one.
+   */
+  #emitterFor(listeners: ReadonlySet<PresenceListener>): PresenceListener {
+    const pending: Parameters<PresenceListener>[] = [];
+    return (...args) => {
+      pending.push(args);
+      if (pending.length > 1) return;
+      for (const [event, member] of pending) {
+        for (const each of [...listeners]) this.#claims.guard(event, () => each(event, member));
+      }
+      pending.length = 0;
     };
   }
 

@@ -635,6 +635,18 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
+  test("with leaveDelayMs 0, `leave` follows `join` even if an earlier `join` listener unregisters the connection", async () => {
+    await using it = await world({ channels: { "room:*": { presence: true, leaveDelayMs: 0 } } });
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    const events: string[] = [];
+    room.on("join", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+    for (const event of ["join", "leave"] as const) room.on(event, () => events.push(event));
+    a.connect("eve");
+    await sim.settle(room.add("eve"));
+    expect(events).toEqual(["join", "leave"]);
+  });
+
   test("the error of an async `join` or `leave` listener is logged, and does not end the process", async () => {
     const failed: unknown[] = [];
     await using it = await world({
