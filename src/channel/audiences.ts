@@ -90,6 +90,8 @@ export class Audiences {
         if (!partitions.frame(session, frame)) this.#memberReplication.frame(session, frame);
       },
       down: (session, reason) => {
+        // If this node is the one that stops, the peer's members have not left.
+        if (reason === "stopping") this.#presence.stop();
         this.#presence.nodeDown(session.nodeId, reason === "timeout" ? peerTimeoutMs : 0);
         if (reason === "timeout") partitions.timedOut(session);
         this.#memberReplication.down(session);

@@ -147,8 +147,10 @@ export class Presence {
     this.#silentSince.delete(nodeId);
   }
 
+  /** Stops calling the current listeners. Idempotent. */
   stop(): void {
     for (const { attendance } of this.#watches.values()) attendance.stop();
+    this.#watches.clear();
   }
 
   #changed(id: string): void {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { decodeToClient, KIND } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
+import { sleep } from "../../src/lib/clock.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import type { FakeSink } from "../support/fake_sink.ts";
@@ -701,6 +702,24 @@ describe("members", () => {
     await sim.clock.advance(6_500);
     expect(left).toEqual(["bob"]);
     expect(await room.members()).toEqual([]);
+  });
+
+  test("a node that shuts down emits no `leave` for the members on other nodes", async () => {
+    const options = { channels: { "room:*": { presence: true, leaveDelayMs: 0 } } };
+    await using it = await world(options);
+    const { sim, b } = it;
+    // Like a real transport, this one takes a moment to stop.
+    const transport = sim.hub.transport("d", sim.clock);
+    const stop = transport.stop.bind(transport);
+    transport.stop = () => sleep(sim.clock, 5).then(stop);
+    const { cluster } = await sim.node("d", { ...options, transportType: transport });
+    await sim.whole();
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("room:1").add("bob"));
+    const left: string[] = [];
+    cluster.channel("room:1").on("leave", ({ connectionId }) => left.push(connectionId));
+    await sim.settle(cluster.shutdown());
+    expect(left).toEqual([]);
   });
 
   test("when a node with many members dies, the `leave` events for clients are spread over several turns of the event loop", async () => {
