@@ -43,6 +43,8 @@ export class MemberLists {
    * the node last yielded to the event loop.
    */
   #encoding = Promise.resolve(0);
+  /** For each channel, the last member list that is waiting to be encoded. */
+  readonly #lastTexts = new Map<string, Promise<string>>();
 
   constructor(
     { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
@@ -80,20 +82,33 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
-    const earlier = this.#encoding;
-    const text = earlier.then(() => {
+    const enqueue = (): Promise<string> => this.#paced(() => {
       checkWanted();
       // The list must not overtake the `join` and `leave` events that it already reflects.
       this.#feeds.flush(name, sink);
       return JSON.stringify(presence?.members() ?? listed);
     });
+    // Each channel has at most one list in the shared queue, so a large channel cannot starve the others.
+    const text = this.#lastTexts.get(name)?.then(enqueue, enqueue) ?? enqueue();
+    this.#lastTexts.set(name, text);
+    try {
+      return await text;
+    } finally {
+      if (this.#lastTexts.get(name) === text) this.#lastTexts.delete(name);
+    }
+  }
+
+  /** Adds `encode` to a queue that all channels share, and that yields after `TURN_CHARACTERS`. */
+  #paced(encode: () => string): Promise<string> {
+    const earlier = this.#encoding;
+    const text = earlier.then(encode);
     this.#encoding = text.then(async ({ length }) => {
       const characters = await earlier + length;
       if (characters < TURN_CHARACTERS) return characters;
       await sleep(this.#clock, 0);
       return 0;
     }, () => earlier);
-    return await text;
+    return text;
   }
 
   /**

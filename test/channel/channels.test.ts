@@ -414,6 +414,21 @@ describe("members", () => {
     expect([...new Set(lists.map(({ length }) => length))]).toEqual([100]);
   });
 
+  test("a client's member list does not wait for all the lists that clients of another channel have asked for", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const ids = Array.from({ length: 100 }, (_, index) => `member-${index}`);
+    const sinks = ids.map((id) => a.connect(id));
+    const info = "x".repeat(1_000);
+    await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room:large").add(id, { info }))));
+    const answered: string[] = [];
+    const ask = (name: string, sink: FakeSink): Promise<unknown> =>
+      a.cluster.clientChannels.membersJson(name, sink, () => {}).then(() => answered.push(name));
+    const burst = sinks.map((sink) => ask("room:large", sink));
+    await sim.settle(Promise.all([...burst, ask("room:small", a.connect("alice"))]));
+    expect(answered.indexOf("room:small")).toBeLessThan(20);
+  });
+
   test("members() lists a connection that was added while an earlier call was in flight", async () => {
     await using it = await world();
     const { sim, a, b } = it;
