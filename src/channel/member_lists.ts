@@ -82,12 +82,13 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
-    const enqueue = (): Promise<string> => this.#paced(() => {
-      checkWanted();
-      // The list must not overtake the `join` and `leave` events that it already reflects.
-      this.#feeds.flush(name, sink);
-      return JSON.stringify(presence?.members() ?? listed);
-    });
+    const enqueue = (): Promise<string> =>
+      this.#paced(() => {
+        checkWanted();
+        // The list must not overtake the `join` and `leave` events that it already reflects.
+        this.#feeds.flush(name, sink);
+        return JSON.stringify(presence?.members() ?? listed);
+      });
     // Each channel has at most one list in the shared queue, so a large channel cannot starve the others.
     const text = this.#lastTexts.get(name)?.then(enqueue, enqueue) ?? enqueue();
     this.#lastTexts.set(name, text);
