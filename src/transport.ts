@@ -44,6 +44,11 @@ export interface Path {
    * TCP ACK is not delayed.
    */
   readonly holdsSmallWrites: boolean;
+  /**
+   * Provides the memory for one outgoing packet, so that the transport can reuse buffers. The caller must
+   * overwrite every byte, send the packet only once and only on this path, and not use the bytes afterwards.
+   */
+  allocate?(length: number): Uint8Array<ArrayBuffer>;
   /** Closes the path. `reason` is for the log of the other end. */
   close(reason: string): void;
 }

@@ -34,6 +34,7 @@ import { checkPacketSize } from "./packet_size.ts";
 import { AddressBook } from "./ws_addresses.ts";
 import type { AddressesOf, DialLoop } from "./ws_dial_loop.ts";
 import { encodeHello, type Hello } from "./ws_hello.ts";
+import { PacketPool } from "./ws_packet_pool.ts";
 import { type Refusal, WsPath } from "./ws_path.ts";
 import { PathTable } from "./ws_path_table.ts";
 import { subprotocolsOf } from "./ws_subprotocol.ts";
@@ -101,6 +102,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   #subprotocols: readonly string[] | undefined;
   readonly #instance: string;
   readonly #table = new PathTable();
+  readonly #pool = new PacketPool();
   readonly #book: AddressBook;
   /** For each path that this node has dialled, the loop that dialled it. */
   readonly #loops = new Map<WsPath, DialLoop>();
@@ -258,6 +260,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const path = new WsPath({
       socket,
       handlers: this.#handlers,
+      pool: this.#pool,
       clock: this.#context.clock,
       remote: this.#private ? { ...remote, private: true } : remote,
       outbound: loop !== undefined,

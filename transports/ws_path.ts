@@ -9,6 +9,7 @@ import { reasonOf } from "../src/lib/errors.ts";
 import type { Socket, SocketEvents } from "../src/lib/socket.ts";
 import type { Path, RemoteEnd } from "../src/transport.ts";
 import { decodeHello, type Hello, HELLO_LENGTH_MAX } from "./ws_hello.ts";
+import { FREE_BUFFERS_MAX, type PacketPool } from "./ws_packet_pool.ts";
 
 /** The time limit for the link layer to verify a new socket's peer. */
 const PROOF_TIMEOUT_MS = 10_000;
@@ -48,6 +49,7 @@ export interface PathHandlers {
 export interface WsPathOptions {
   readonly socket: Socket;
   readonly handlers: PathHandlers;
+  readonly pool: PacketPool;
   readonly clock: Clock;
   readonly remote: RemoteEnd;
   readonly outbound: boolean;
@@ -78,6 +80,9 @@ export class WsPath implements Path {
   toldVersion = 0;
   readonly #socket: Socket;
   readonly #handlers: PathHandlers;
+  readonly #pool: PacketPool;
+  /** Sent packets that return to the pool once the socket has written everything to the kernel. */
+  readonly #unwritten: Bytes[] = [];
   readonly #packetBytesMax: number;
   readonly #deadline: Timer;
   #open = true;
@@ -96,6 +101,7 @@ export class WsPath implements Path {
     this.outbound = options.outbound;
     this.#socket = options.socket;
     this.#handlers = options.handlers;
+    this.#pool = options.pool;
     this.#packetBytesMax = options.packetBytesMax;
     this.#deadline = options.clock.timer(PROOF_TIMEOUT_MS, () => {
       this.refuse("unproven", `no proof of identity within ${PROOF_TIMEOUT_MS} ms`);
@@ -126,12 +132,22 @@ export class WsPath implements Path {
     this.#laterHello = undefined;
   }
 
+  allocate(length: number): Bytes {
+    if (this.#open && this.#unwritten.length > 0 && this.#socket.bufferedBytes === 0) {
+      for (const packet of this.#unwritten.splice(0)) this.#pool.give(packet);
+    }
+    return this.#pool.take(length);
+  }
+
   send(data: string | Bytes): void {
     if (!this.#open) return;
     const limit = this.#proven ? QUEUE_BYTES_MAX : UNPROVEN_QUEUE_BYTES_MAX;
     if (this.#socket.bufferedBytes > limit) {
-      this.refuse("stalled", `the peer left more than ${limit} bytes unread`);
-    } else this.#socket.send(data);
+      return this.refuse("stalled", `the peer left more than ${limit} bytes unread`);
+    }
+    this.#socket.send(data);
+    const isPooled = typeof data !== "string" && this.#pool.hasLent(data);
+    if (isPooled && this.#unwritten.length < FREE_BUFFERS_MAX) this.#unwritten.push(data);
   }
 
   close(reason: string): void {

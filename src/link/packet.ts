@@ -137,15 +137,15 @@ export function planBytes(plan: PacketPlan): number {
   return bytes;
 }
 
-/** Encodes a data packet with its header, unsealed. */
+/** Encodes an unencrypted data packet. Overwrites the first `planBytes(plan)` bytes of `out`. */
 export function encodePacket(
   type: number,
   phase: number,
   tag: number,
   number: number,
   plan: PacketPlan,
+  out: Bytes = new Uint8Array(planBytes(plan)),
 ): Bytes {
-  const out = new Uint8Array(planBytes(plan));
   out[0] = type;
   out[1] = phase;
   setUint32(out, 2, tag);

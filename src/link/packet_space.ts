@@ -81,7 +81,7 @@ export class PacketSpace {
   }
 
   transmit(plan: PacketPlan): void {
-    this.#outbound.push(this.#protection.seal(this.tagOut, this.#nextNumber++, plan));
+    this.#outbound.push(this.#protection.seal(this.tagOut, this.#nextNumber++, plan, this.path));
   }
 
   receive(packet: Bytes): void {

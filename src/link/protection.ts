@@ -1,12 +1,13 @@
-import { type Bytes, concatBytes, getUint48 } from "../lib/bytes.ts";
+import { type Bytes, getUint48 } from "../lib/bytes.ts";
+import type { Path } from "../transport.ts";
 import { gcmOpen, gcmSeal, type PacketKey, packetKey, packetNonce } from "./cluster_keys.ts";
-import { DATA_HEADER_BYTES, encodePacket, PACKET, type PacketPlan } from "./packet.ts";
+import { DATA_HEADER_BYTES, encodePacket, PACKET, type PacketPlan, planBytes, SEAL_BYTES } from "./packet.ts";
 
 /** Protects the packets of one packet space against third parties on the path. */
 export interface Protection {
   readonly sealed: boolean;
-  /** Encodes a packet for sending. */
-  seal(tag: number, number: number, plan: PacketPlan): Bytes | Promise<Bytes>;
+  /** Encodes a packet for sending on `path`. */
+  seal(tag: number, number: number, plan: PacketPlan, path?: Path): Bytes | Promise<Bytes>;
   /** Returns the items of a received packet, or undefined if it fails authentication. */
   open(packet: Bytes): Bytes | undefined | Promise<Bytes | undefined>;
 }
@@ -14,7 +15,8 @@ export interface Protection {
 /** For private paths: neither encrypts nor authenticates packets. */
 export const plainProtection: Protection = {
   sealed: false,
-  seal: (tag, number, plan) => encodePacket(PACKET.plain, 0, tag, number, plan),
+  seal: (tag, number, plan, path) =>
+    encodePacket(PACKET.plain, 0, tag, number, plan, allocate(planBytes(plan), path)),
   open: (packet) => packet[0] === PACKET.plain ? packet.subarray(DATA_HEADER_BYTES) : undefined,
 };
 
@@ -43,14 +45,15 @@ export class SealedProtection implements Protection {
     this.#keyPacketsMax = keyPacketsMax;
   }
 
-  seal(tag: number, number: number, plan: PacketPlan): Promise<Bytes> {
+  seal(tag: number, number: number, plan: PacketPlan, path?: Path): Promise<Bytes> {
     if (this.#sealedPackets === this.#keyPacketsMax) {
       this.#sendKey = this.#sendKey.then(({ secret }) => packetKey(secret));
       this.#sendPhase = (this.#sendPhase + 1) & 0xff;
       this.#sealedPackets = 0;
     }
     this.#sealedPackets++;
-    const packet = encodePacket(PACKET.sealed, this.#sendPhase, tag, number, plan);
+    const packet = allocate(planBytes(plan) + SEAL_BYTES, path);
+    encodePacket(PACKET.sealed, this.#sendPhase, tag, number, plan, packet);
     return sealWith(this.#sendKey, number, packet);
   }
 
@@ -75,13 +78,17 @@ export class SealedProtection implements Protection {
   }
 }
 
+function allocate(length: number, path: Path | undefined): Bytes {
+  return path?.allocate?.(length) ?? new Uint8Array(length);
+}
+
+/** Encrypts `packet` in place, and writes the authentication tag into its last `SEAL_BYTES`. */
 async function sealWith(key: Promise<PacketKey>, number: number, packet: Bytes): Promise<Bytes> {
   const { key: aes, iv } = await key;
   const header = packet.subarray(0, DATA_HEADER_BYTES);
-  return concatBytes(
-    header,
-    await gcmSeal(aes, packetNonce(iv, number), header, packet.subarray(DATA_HEADER_BYTES)),
-  );
+  const items = packet.subarray(DATA_HEADER_BYTES, -SEAL_BYTES);
+  packet.set(await gcmSeal(aes, packetNonce(iv, number), header, items), DATA_HEADER_BYTES);
+  return packet;
 }
 
 async function openWith(key: Promise<PacketKey>, packet: Bytes): Promise<Bytes | undefined> {

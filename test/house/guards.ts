@@ -92,6 +92,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a lane refuses oversized frames, and out-of-order fragments that exceed its window",
   },
   {
+    harm: "a packet that waits in a socket is overwritten by the next packet",
+    file: "transports/ws_path.ts",
+    guard: " && this.#socket.bufferedBytes === 0",
+    instead: "",
+    testFile: "test/transports/ws_sockets.test.ts",
+    testName: "both ends of a path reuse a packet's buffer, but only after the socket has written the packet",
+  },
+  {
     harm: "unauthenticated sockets accumulate without limit",
     file: "transports/ws_path_table.ts",
     guard: "const UNPROVEN_PATHS_MAX = 128;",

@@ -96,6 +96,15 @@ function survives(decoder: () => unknown): boolean {
 }
 
 describe("data packets", () => {
+  test("a packet in a reused buffer contains no byte of the earlier packet", () => {
+    fc.assert(fc.property(plans, (plan) => {
+      const reused = new Uint8Array(planBytes(plan)).fill(255);
+      expect(encodePacket(PACKET.plain, 0, 1, 1, plan, reused)).toEqual(
+        encodePacket(PACKET.plain, 0, 1, 1, plan),
+      );
+    }));
+  });
+
   test("data packets survive an encoding round trip, and have the length that planBytes() predicts", () => {
     fc.assert(
       fc.property(plans, uint48, fc.nat(255), (plan, number, phase) => {

@@ -1,7 +1,7 @@
 /** WsTransport over real sockets, with the HTTP server of the current runtime. */
 import { connect } from "node:net";
 import { describe, expect, test } from "bun:test";
-import { utf8 } from "../../src/lib/bytes.ts";
+import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { dial } from "../../src/lib/dial.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
@@ -50,9 +50,9 @@ class Servers {
     return this.nodes.find((node) => node.nodeId === nodeId)?.url ?? "";
   }
 
-  transport(nodeId: string): WsTransport {
+  transport(nodeId: string, nodes = this.nodes): WsTransport {
     const context = { nodeId, clock: systemClock, random: systemRandom, logger: silentLogger };
-    const transport = new WsTransport({ nodes: this.nodes, advertise: this.url(nodeId) }, context);
+    const transport = new WsTransport({ nodes, advertise: this.url(nodeId) }, context);
     this.transports.set(nodeId, transport);
     return transport;
   }
@@ -131,6 +131,40 @@ describe("WsTransport over real sockets", () => {
     await until("both ends see a path", () => seen.length >= 2);
     expect(new Set(seen)).toEqual(new Set(["a b true true", "b a true true"]));
     await servers.close();
+  });
+
+  test("both ends of a path reuse a packet's buffer, but only after the socket has written the packet", async () => {
+    // 24 MB in one turn are more than the kernel accepts, so the later packets wait in the socket.
+    const [packets, length] = [400, 60_000];
+    const servers = await Servers.open();
+    const ends: { transport: WsTransport; peer: string; path: Path }[] = [];
+    const heard: number[] = [];
+    for (const nodeId of ["b", "a"]) {
+      const transport = servers.transport(nodeId, nodeId === "a" ? servers.nodes : []);
+      await transport.start({
+        packet: (_from, packet) => void heard.push(packet[0] === packet.at(-1) ? Number(packet[0]) : -1),
+        peerSeen: (peer, path) => void ends.push({ transport, peer, path: path as Path }),
+        peerGone() {},
+      });
+    }
+    try {
+      await until("both ends see the path", () => ends.length === 2);
+      for (const { transport, peer, path } of ends) transport.confirm(peer, path);
+      for (const { transport, peer, path } of ends) {
+        const sent = Array.from({ length: packets }, (_, index) => index % 256);
+        const buffers = new Set<ArrayBuffer | undefined>();
+        for (const byte of sent) {
+          const packet = path.allocate?.(length) as Bytes;
+          buffers.add(packet.buffer);
+          transport.send(peer, packet.fill(byte), path);
+        }
+        await until("all packets", () => heard.length === packets && transport.queuedBytes(peer) === 0);
+        expect(heard.splice(0)).toEqual(sent);
+        expect(buffers.has(path.allocate?.(length).buffer)).toBe(true);
+      }
+    } finally {
+      await servers.close();
+    }
   });
 
   test("a WsTransport delivers packets that were sent right before stop()", async () => {
