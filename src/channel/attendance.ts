@@ -17,6 +17,8 @@ interface Place {
   /** The key of the person to whom the connection belongs. */
   readonly person: string;
   readonly member: Member;
+  /** Set if the connection's node has failed: when that node went silent, in `Clock.now()` milliseconds. */
+  lostAt?: number;
 }
 
 /**
@@ -26,27 +28,20 @@ interface Place {
 export class Attendance {
   readonly #clock: Clock;
   readonly #leaveDelayMs: number;
-  readonly #silentMsOf: (nodeId: string) => number;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
   /** For each connectionId: the connection's details, and the person to whom it belongs. */
   readonly #places = new Map<string, Place>();
 
-  /**
-   * `present` lists the channel's initial members. `emit` is not called for them. If a node has gone down,
-   * `silentMsOf` returns how many milliseconds ago this node last heard from it. That time counts towards
-   * `leaveDelayMs` for the members on the lost node. For all other nodes, `silentMsOf` returns 0.
-   */
+  /** `present` lists the channel's initial members. `emit` is not called for them. */
   constructor(
     clock: Clock,
     leaveDelayMs: number,
     present: Iterable<Member>,
-    silentMsOf: (nodeId: string) => number,
     emit: (event: "join" | "leave", member: Member) => void,
   ) {
     this.#clock = clock;
     this.#leaveDelayMs = leaveDelayMs;
-    this.#silentMsOf = silentMsOf;
     this.#emit = emit;
     for (const member of present) this.#came(member);
   }
@@ -72,7 +67,7 @@ export class Attendance {
     const now = this.#clock.now();
     // If the connection's node failed, the grace period counts from when that node went silent. Another
     // connection of this person may have closed since then, so keep the later deadline.
-    const lostAt = now - this.#silentMsOf(place.member.nodeId);
+    const lostAt = place.lostAt ?? now;
     if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
     if (--person.connections > 0) return;
     person.member = place.member;
@@ -83,6 +78,14 @@ export class Attendance {
     const delayMs = Math.round(person.awaitedUntil - now);
     if (isFinal || delayMs <= 0) leave();
     else person.absence = this.#clock.timer(delayMs, leave);
+  }
+
+  /**
+   * Makes the grace period of a failed node's connections count from `lostAt`. Must be called before `absent()`
+   * is called for them. Does not affect connections that the node accepts after a restart.
+   */
+  nodeLost(nodeId: string, lostAt: number): void {
+    for (const place of this.#places.values()) if (place.member.nodeId === nodeId) place.lostAt ??= lostAt;
   }
 
   /** Returns the disconnected members who are still in their grace period. */

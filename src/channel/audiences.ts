@@ -30,7 +30,7 @@ export interface AudiencesContext {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly options: ChannelsOptions & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
+  readonly options: ChannelsOptions & { readonly clockSkewMaxMs: number };
 }
 
 /** The members of one channel that has `presence` enabled. */
@@ -66,7 +66,7 @@ export class Audiences {
     this.#clock = clock;
     this.#options = options;
     this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
-    const { clockSkewMaxMs, peerTimeoutMs } = options;
+    const { clockSkewMaxMs } = options;
     const claims = (): Claims => {
       const seed = getUint32(random.bytes(4), 0) | 0;
       return new Claims({ nodeId: links.nodeId, clock, logger, seed, clockSkewMaxMs });
@@ -82,17 +82,16 @@ export class Audiences {
     links.register(MEMBERS_PORT, {
       suspect: (session, suspected) => this.#memberReplication.suspect(session, suspected),
       up: (session) => {
-        this.#presence.nodeUp(session.nodeId);
         this.#memberReplication.up(session);
         partitions.up(session, this.#hasJoined);
       },
       frame: (session, _lane, frame) => {
         if (!partitions.frame(session, frame)) this.#memberReplication.frame(session, frame);
       },
-      down: (session, reason) => {
+      down: (session, reason, silentMs) => {
         // If this node is the one that stops, the peer's members have not left.
         if (reason === "stopping") this.#presence.stop();
-        this.#presence.nodeDown(session.nodeId, reason === "timeout" ? peerTimeoutMs : 0);
+        if (reason === "timeout" || reason === "restarted") this.#presence.nodeLost(session.nodeId, silentMs);
         if (reason === "timeout") partitions.timedOut(session);
         this.#memberReplication.down(session);
       },

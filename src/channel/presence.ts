@@ -17,9 +17,6 @@ const SEPARATOR = "\0";
  */
 const LEFT = "left";
 
-/** How long to keep the last-seen time of a node that has gone down, in milliseconds. */
-const SILENCE_KEPT_MS = 600_000;
-
 type PresenceListener = (event: "join" | "leave", member: Member) => void;
 
 interface Watch {
@@ -39,11 +36,6 @@ export class Presence {
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new Map<string, Watch>();
-  /**
-   * For each node that has gone down, by nodeId: when this node last heard from it, in `Clock.now()`
-   * milliseconds.
-   */
-  readonly #silentSince = new Map<string, number>();
   /**
    * A counter that gives each write to `claims` a new handle. The handle acts as a version number: the table
    * reports an update only if the handle differs.
@@ -96,15 +88,10 @@ export class Presence {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const silentMsOf = (nodeId: string): number => {
-        const since = this.#silentSince.get(nodeId);
-        return since === undefined ? 0 : this.#clock.now() - since;
-      };
       const attendance = new Attendance(
         this.#clock,
         leaveDelayMs,
         this.members(channel),
-        silentMsOf,
         this.#emitterFor(listeners),
       );
       this.#watches.set(channel, watch = { attendance, listeners });
@@ -134,17 +121,10 @@ export class Presence {
     };
   }
 
-  /** Must be called when a node that was silent for `silentMs` has gone down. */
-  nodeDown(nodeId: string, silentMs: number): void {
-    const now = this.#clock.now();
-    for (const [each, since] of this.#silentSince) {
-      if (now - since > SILENCE_KEPT_MS) this.#silentSince.delete(each);
-    }
-    this.#silentSince.set(nodeId, now - silentMs);
-  }
-
-  nodeUp(nodeId: string): void {
-    this.#silentSince.delete(nodeId);
+  /** Must be called when a node has timed out or crashed, after `silentMs` of silence. */
+  nodeLost(nodeId: string, silentMs: number): void {
+    const lostAt = this.#clock.now() - silentMs;
+    for (const { attendance } of this.#watches.values()) attendance.nodeLost(nodeId, lostAt);
   }
 
   /** Stops calling the current listeners. Idempotent. */

@@ -88,8 +88,11 @@ export interface LinkService {
   datagram?(session: Session, payload: Uint8Array<ArrayBuffer>): void;
   /** Called after `send()` has returned `full`: the lane accepts frames again. */
   writable?(session: Session, lane: Lane): void;
-  /** The session has ended. Frames that the peer has not acknowledged may or may not have arrived. */
-  down?(session: Session, reason: DownReason): void;
+  /**
+   * The session has ended. Frames that the peer has not acknowledged may or may not have arrived. `silentMs`
+   * is how long the peer had been silent in this session.
+   */
+  down?(session: Session, reason: DownReason, silentMs: number): void;
   /**
    * Called when a silent peer becomes suspect (`suspected` is true), and when it is heard from again (false).
    */

@@ -122,12 +122,12 @@ export class LocalNode {
   }
 
   /** Announces the end of a session to the services. */
-  down(session: LinkSession, reason: DownReason): void {
+  down(session: LinkSession, reason: DownReason, silentMs: number): void {
     const { nodeId, incarnation } = session;
     this.sessions.delete(session);
     this.stats.sessionsEnded++;
     this.logger.info("node down", { peer: nodeId, incarnation, reason });
-    this.services.down(session, reason);
+    this.services.down(session, reason, silentMs);
     if (reason !== "stopping") this.#shareWindow();
   }
 

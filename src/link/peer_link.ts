@@ -301,7 +301,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     this.#downAt = this.#node.clock.now();
     this.quality.interrupted(this.#downAt);
     if (reason === "left") this.#reachable = false;
-    this.#node.down(session, reason);
+    this.#node.down(session, reason, this.#downAt - this.#lastHeardAt);
     // The path may be broken although it is open. So this node closes it, and the transport opens a new one
     // if the peer is alive.
     if (reason === "timeout" || reason === "fault") path?.close(reason);

@@ -56,12 +56,12 @@ export class Services {
   }
 
   /** Reports the end of a session to every service that was notified of its start. */
-  down(session: Session, reason: DownReason): void {
+  down(session: Session, reason: DownReason, silentMs: number): void {
     // If a service ended the session in its `up()`, the remaining services were never told that the session
     // started.
     const called = this.#starting?.session === session ? this.#starting.called : this.#byPort.size;
     for (const service of [...this.#byPort.values()].slice(0, called)) {
-      this.#guarded(session, () => service.down?.(session, reason));
+      this.#guarded(session, () => service.down?.(session, reason, silentMs));
     }
   }
 

@@ -719,6 +719,33 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
+  test("if a crashed node restarts before it times out, leaveDelayMs counts from the crash for its old members only", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, c } = it;
+    const left: string[] = [];
+    const room = c.cluster.channel("room:1");
+    room.on("leave", ({ connectionId }) => left.push(connectionId));
+    for (const id of ["lost", "back"]) {
+      a.connect(id);
+      await sim.settle(room.add(id));
+    }
+    const crashedAt = sim.clock.now();
+    sim.hub.partition([["a"], ["b", "c"]], { cut: true });
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    await sim.clock.advance(1_000);
+    sim.hub.heal();
+    const restarted = await sim.node("a", ROOMS);
+    await sim.clock.runUntil(() => c.events.includes("down a restarted"), 5_000);
+    restarted.connect("back");
+    await sim.settle(room.add("back"));
+    restarted.cluster.unregisterConnection("back");
+    const closedAt = sim.clock.now();
+    await sim.clock.runUntil(() => left.includes("lost"));
+    expect(Math.abs(sim.clock.now() - crashedAt - 5_000)).toBeLessThan(100);
+    await sim.clock.runUntil(() => left.includes("back"));
+    expect(Math.abs(sim.clock.now() - closedAt - 5_000)).toBeLessThan(100);
+  });
+
   test("a node that shuts down emits no `leave` for the members on other nodes", async () => {
     const options = { channels: { "room:*": { presence: true, leaveDelayMs: 0 } } };
     await using it = await world(options);

@@ -150,7 +150,7 @@ export class FakeLinks implements Pick<Links, "nodeId" | "register" | "session" 
 
   ended(session: FakeSession, reason: DownReason): void {
     if (this.#sessions.get(session.nodeId) === session) this.#sessions.delete(session.nodeId);
-    for (const service of this.services.values()) service.down?.(session, reason);
+    for (const service of this.services.values()) service.down?.(session, reason, 0);
   }
 }
 
