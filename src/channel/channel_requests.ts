@@ -1,4 +1,4 @@
-import { FlotillaError, knownErrorCode } from "../lib/errors.ts";
+import { FlotillaError, hasCode, knownErrorCode } from "../lib/errors.ts";
 import { type NodeRequestOptions, NodeRequests, type NodeRequestsContext } from "../router/node_requests.ts";
 
 type Handler = (args: unknown) => unknown;
@@ -52,4 +52,12 @@ export class ChannelRequests {
   stop(): void {
     this.#requests.stop();
   }
+}
+
+/**
+ * Handles the error of one node in a query to several nodes. A node that is lost or times out is skipped.
+ * Rethrows after an overload or this node's shutdown, because the result would omit a reachable node.
+ */
+export function skipUnreachable(thrown: unknown): void {
+  if (hasCode(thrown, "backpressure") || hasCode(thrown, "not-running")) throw thrown;
 }

@@ -22,7 +22,7 @@ import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
-import { ChannelRequests } from "./channel_requests.ts";
+import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import {
   type Channel,
   CHANNEL_REQUESTS_PORT,
@@ -227,7 +227,8 @@ export class Channels {
   /**
    * Returns the first `limit` channels in the order of their names, each with its number of members. Each
    * returned name begins with `prefix` and sorts after `after`. A channel stays in the list for one second
-   * after its last subscriber or listener has gone.
+   * after its last subscriber or listener has gone. Like `Channel.members`, skips nodes that time out, and
+   * rejects with `backpressure` or `not-running`.
    */
   async list(
     { prefix = "", after = "", limit }: { prefix?: string; after?: string; limit: number },
@@ -239,7 +240,8 @@ export class Channels {
       const here = await this.#requests.call(nodeId, "counts", names) as number[];
       names.forEach((name, index) => counts.set(name, (counts.get(name) ?? 0) + (here[index] ?? 0)));
     };
-    await Promise.allSettled([...new Set(names.flatMap((name) => this.#audiences.nodesOf(name)))].map(count));
+    const nodeIds = new Set(names.flatMap((name) => this.#audiences.nodesOf(name)));
+    await Promise.all([...nodeIds].map((nodeId) => count(nodeId).catch(skipUnreachable)));
     return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
   }
 

@@ -98,7 +98,7 @@ export interface Channel {
   /**
    * Resolves with the subscribed connections of all nodes. Without the option `presence`, this queries every
    * node that has subscribers, and skips nodes that time out. Rejects with `backpressure` if a node is
-   * too overloaded to answer.
+   * too overloaded to answer, and with `not-running` if this node shuts down during the query.
    *
    * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, but only if this process or
    * one of its clients listens for `join` or `leave` in this channel.

@@ -1,10 +1,9 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
-import { hasCode } from "../lib/errors.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
-import type { ChannelRequests } from "./channel_requests.ts";
+import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import { checkChannelName, type Member } from "./contract.ts";
 import type { Feeds } from "./feeds.ts";
 
@@ -62,7 +61,7 @@ export class MemberLists {
 
   /** Skips overloaded nodes, so that `User.close()` still closes the connections on all other nodes. */
   ofUser(userId: string): Promise<Member[]> {
-    return this.#listed(userAudience(userId), "skip");
+    return this.#listed(userAudience(userId), () => {});
   }
 
   /** See `Channel.members`. */
@@ -121,13 +120,13 @@ export class MemberLists {
     const listing = this.#listings.get(name);
     const again = (): Promise<Member[]> => this.#sharedListing(name);
     if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
-    const current = this.#listed(channelAudience(name), "reject").finally(() => this.#listings.delete(name));
+    const current = this.#listed(channelAudience(name), skipUnreachable).finally(() => this.#listings.delete(name));
     this.#listings.set(name, { current });
     return current;
   }
 
   /** Lists an audience's connections by querying every node that may have subscribers. */
-  async #listed(audience: string, onOverload: "skip" | "reject"): Promise<Member[]> {
+  async #listed(audience: string, failed: (thrown: unknown) => void): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();
     const list = async (nodeId: string): Promise<void> => {
@@ -142,10 +141,6 @@ export class MemberLists {
         }
         after = page.next;
       }
-    };
-    // If one node is lost or times out, the members on the other nodes are still listed.
-    const failed = (thrown: unknown): void => {
-      if (onOverload === "reject" && hasCode(thrown, "backpressure")) throw thrown;
     };
     await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
     return [...members.values()];

@@ -463,6 +463,33 @@ describe("members", () => {
     expect(await sim.settle(second)).toBe(100);
   });
 
+  test("the list of channels rejects with `backpressure` instead of undercounting if a node is overloaded", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    const count = () =>
+      a.cluster.serving.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
+    // At most 10,000 requests to one node may be in flight.
+    const counts = await sim.settle(Promise.all(Array.from({ length: 10_001 }, count)));
+    expect([...new Set(counts)]).toEqual([1, "backpressure"]);
+  });
+
+  test("a shutdown rejects pending lists of members and channels instead of undercounting", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    sim.hub.setFaults({ latencyMs: 100 });
+    const codes = Promise.all([
+      codeOf(a.cluster.channel("news").members()),
+      codeOf(a.cluster.serving.channels.list({ limit: 1 })),
+    ]);
+    await sim.clock.advance(1);
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    expect(await sim.settle(codes)).toEqual(["not-running", "not-running"]);
+  });
+
   test("members() returns exactly the current members while many join and leave", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
