@@ -258,10 +258,11 @@ export class Channels {
     const { details: { userId }, outbox } = connection;
     if (userId === earlier.details.userId) return;
     if (earlier.details.userId !== null) this.#leave(userAudience(earlier.details.userId), outbox, false);
+    // `opened()` comes first, because `join()` calls listeners that may unregister the connection.
+    this.opened(connection);
     for (const audience of this.#audiences.audiencesOf(outbox)) {
       this.#audiences.join(audience, connection, undefined);
     }
-    this.opened(connection);
   }
 
   /** Must be called after a local connection is unregistered. */

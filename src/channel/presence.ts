@@ -148,8 +148,15 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
-    if (member !== undefined) attendance.present(member, !this.#isLearning(member.nodeId));
-    else attendance.absent(connectionIdIn(id), slot !== NONE);
+    if (member === undefined) return attendance.absent(connectionIdIn(id), slot !== NONE);
+    const earlier = attendance.memberOf(member.connectionId);
+    if (earlier !== undefined && earlier.userId !== member.userId) {
+      // The connectionId now belongs to another user. A `leave` listener may unregister the connection, so
+      // read the table again afterwards.
+      attendance.absent(member.connectionId, true);
+      return this.#changed(id);
+    }
+    attendance.present(member, !this.#isLearning(member.nodeId));
   }
 
   #member(id: string): Member | undefined {

@@ -883,6 +883,24 @@ test("a connection that is registered again with another userId belongs only to 
   expect(await room.members()).toMatchObject([{ userId: "bob", info: "first" }]);
 });
 
+test.each(["userId", "socket"])(
+  "a connection leaves nothing behind if a `leave` listener unregisters it while it gets a new %s",
+  async (changed) => {
+    await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 0 } } });
+    const { sim, a } = it;
+    const room = a.cluster.channel("room");
+    const present = new Set<string | null>();
+    room.on("join", ({ userId }) => present.add(userId));
+    room.on("leave", ({ userId }) => present.delete(userId));
+    room.on("leave", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+    const socket = a.connect("1", Infinity, { userId: "ann" });
+    await sim.settle(room.add("1"));
+    if (changed === "userId") a.cluster.registerConnection("1", { userId: "bob" }, socket);
+    else a.connect("1", Infinity, { userId: "bob" });
+    expect([[...present], await sim.settle(a.cluster.user("bob").connections())]).toEqual([[], []]);
+  },
+);
+
 test("a node that has shut down leaves no timers", async () => {
   const sim = new SimCluster(7);
   const node = await sim.node("a", ROOMS);
