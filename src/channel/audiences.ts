@@ -91,8 +91,10 @@ export class Audiences {
       down: (session, reason, silentMs) => {
         // If this node is the one that stops, the peer's members have not left.
         if (reason === "stopping") this.#presence.stop();
-        if (reason === "timeout" || reason === "restarted") this.#presence.nodeLost(session.nodeId, silentMs);
-        if (reason === "timeout") partitions.timedOut(session);
+        if (reason === "timeout" || reason === "restarted") {
+          this.#presence.nodeLost(session.nodeId, silentMs);
+          partitions.lost(session);
+        }
         this.#memberReplication.down(session);
       },
     });

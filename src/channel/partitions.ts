@@ -14,13 +14,13 @@ const UNREACHABLE_MAX = 1_000;
  * Detects the end of a network partition, during which this node may have missed a peer's publications.
  * There are two cases:
  * - Both nodes were already serving clients when they connected.
- * - The peer timed out and has restarted since. Its old process may have kept publishing after the timeout.
+ * - The peer went silent and has restarted since. Its old process may have kept publishing in between.
  */
 export class Partitions {
   readonly #onHealed: () => void;
   /** The sessions that began after this node had joined the cluster. */
   readonly #lateSessions = new WeakSet<Session>();
-  /** Maps the nodeId of each peer that has timed out to its incarnation (the id of its process). */
+  /** Maps the nodeId of each lost peer to its incarnation (the id of its process). */
   readonly #unreachable = new Map<string, string>();
 
   constructor(onHealed: () => void) {
@@ -44,7 +44,8 @@ export class Partitions {
     return true;
   }
 
-  timedOut({ nodeId, incarnation }: Session): void {
+  /** Must be called when a peer has timed out, or has restarted without announcing its shutdown. */
+  lost({ nodeId, incarnation }: Session): void {
     this.#unreachable.set(nodeId, incarnation);
     const [oldest = ""] = this.#unreachable.keys();
     if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);

@@ -1040,6 +1040,21 @@ describe("a node that does not answer", () => {
     }
   });
 
+  test("SDK clients are warned of missed publications if an unreachable node restarts before it times out", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    sim.hub.partition([["a", "c"], ["b"]], { cut: true });
+    await sim.settle(b.cluster.channel("news").publish("hi", { timeoutMs: 500 }));
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    sim.hub.heal();
+    await sim.node("b");
+    await sim.clock.runUntil(() => a.events.includes("down b restarted"), 5_000);
+    await sim.clock.advance(10);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
