@@ -120,7 +120,9 @@ export class MemberLists {
     const listing = this.#listings.get(name);
     const again = (): Promise<Member[]> => this.#sharedListing(name);
     if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
-    const current = this.#listed(channelAudience(name), skipUnreachable).finally(() => this.#listings.delete(name));
+    const current = this.#listed(channelAudience(name), skipUnreachable).finally(() =>
+      this.#listings.delete(name)
+    );
     this.#listings.set(name, { current });
     return current;
   }
