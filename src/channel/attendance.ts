@@ -17,6 +17,8 @@ interface Place {
   /** The key of the person to whom the connection belongs. */
   readonly person: string;
   readonly member: Member;
+  /** Set if the connection's node has failed: when that node went silent, in `Clock.now()` milliseconds. */
+  lostAt?: number;
 }
 
 /**
@@ -26,27 +28,20 @@ interface Place {
 export class Attendance {
   readonly #clock: Clock;
   readonly #leaveDelayMs: number;
-  readonly #silentMsOf: (nodeId: string) => number;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
   /** For each connectionId: the connection's details, and the person to whom it belongs. */
   readonly #places = new Map<string, Place>();
 
-  /**
-   * `present` lists the channel's initial members. `emit` is not called for them. If a node has gone down,
-   * `silentMsOf` returns how many milliseconds ago this node last heard from it. That time counts towards
-   * `leaveDelayMs` for the members on the lost node. For all other nodes, `silentMsOf` returns 0.
-   */
+  /** `present` lists the channel's initial members. `emit` is not called for them. */
   constructor(
     clock: Clock,
     leaveDelayMs: number,
     present: Iterable<Member>,
-    silentMsOf: (nodeId: string) => number,
     emit: (event: "join" | "leave", member: Member) => void,
   ) {
     this.#clock = clock;
     this.#leaveDelayMs = leaveDelayMs;
-    this.#silentMsOf = silentMsOf;
     this.#emit = emit;
     for (const member of present) this.#came(member);
   }
@@ -54,7 +49,7 @@ export class Attendance {
   /**
    * Must be called when a connection has joined the channel, and when its details have changed. If the person
    * is new, `isNews` decides whether `join` is emitted. `isNews` is false while this node is still learning
-   * who the members are.
+   * who the members are. If the connection's userId has changed, call `absent()` first.
    */
   present(member: Member, isNews: boolean): void {
     if (this.#came(member) && isNews) this.#emit("join", member);
@@ -72,7 +67,7 @@ export class Attendance {
     const now = this.#clock.now();
     // If the connection's node failed, the grace period counts from when that node went silent. Another
     // connection of this person may have closed since then, so keep the later deadline.
-    const lostAt = now - this.#silentMsOf(place.member.nodeId);
+    const lostAt = place.lostAt ?? now;
     if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
     if (--person.connections > 0) return;
     person.member = place.member;
@@ -83,6 +78,14 @@ export class Attendance {
     const delayMs = Math.round(person.awaitedUntil - now);
     if (isFinal || delayMs <= 0) leave();
     else person.absence = this.#clock.timer(delayMs, leave);
+  }
+
+  /**
+   * Makes the grace period of a failed node's connections count from `lostAt`. Must be called before `absent()`
+   * is called for them. Does not affect connections that the node accepts after a restart.
+   */
+  nodeLost(nodeId: string, lostAt: number): void {
+    for (const place of this.#places.values()) if (place.member.nodeId === nodeId) place.lostAt ??= lostAt;
   }
 
   /** Returns the disconnected members who are still in their grace period. */
@@ -106,16 +109,14 @@ export class Attendance {
   #came(member: Member): boolean {
     const { connectionId } = member;
     const key = personOf(member);
-    const earlier = this.#places.get(connectionId)?.person;
-    // The connection may belong to another user now, if its id was registered again.
-    if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);
+    const isKnown = this.#places.has(connectionId);
     const person = this.#people.get(key);
     this.#places.set(connectionId, { person: key, member });
     if (person === undefined) {
       this.#people.set(key, { member, connections: 1, awaitedUntil: -Infinity, absence: undefined });
       return true;
     }
-    if (earlier !== key) person.connections++;
+    if (!isKnown) person.connections++;
     person.absence?.cancel();
     person.absence = undefined;
     return false;

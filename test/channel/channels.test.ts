@@ -463,6 +463,33 @@ describe("members", () => {
     expect(await sim.settle(second)).toBe(100);
   });
 
+  test("the list of channels rejects with `backpressure` instead of undercounting if a node is overloaded", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    const count = () =>
+      a.cluster.serving.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
+    // At most 10,000 requests to one node may be in flight.
+    const counts = await sim.settle(Promise.all(Array.from({ length: 10_001 }, count)));
+    expect([...new Set(counts)]).toEqual([1, "backpressure"]);
+  });
+
+  test("a shutdown rejects pending lists of members and channels instead of undercounting", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    sim.hub.setFaults({ latencyMs: 100 });
+    const codes = Promise.all([
+      codeOf(a.cluster.channel("news").members()),
+      codeOf(a.cluster.serving.channels.list({ limit: 1 })),
+    ]);
+    await sim.clock.advance(1);
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    expect(await sim.settle(codes)).toEqual(["not-running", "not-running"]);
+  });
+
   test("members() returns exactly the current members while many join and leave", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
@@ -719,6 +746,33 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
+  test("if a crashed node restarts before it times out, leaveDelayMs counts from the crash for its old members only", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, c } = it;
+    const left: string[] = [];
+    const room = c.cluster.channel("room:1");
+    room.on("leave", ({ connectionId }) => left.push(connectionId));
+    for (const id of ["lost", "back"]) {
+      a.connect(id);
+      await sim.settle(room.add(id));
+    }
+    const crashedAt = sim.clock.now();
+    sim.hub.partition([["a"], ["b", "c"]], { cut: true });
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    await sim.clock.advance(1_000);
+    sim.hub.heal();
+    const restarted = await sim.node("a", ROOMS);
+    await sim.clock.runUntil(() => c.events.includes("down a restarted"), 5_000);
+    restarted.connect("back");
+    await sim.settle(room.add("back"));
+    restarted.cluster.unregisterConnection("back");
+    const closedAt = sim.clock.now();
+    await sim.clock.runUntil(() => left.includes("lost"));
+    expect(Math.abs(sim.clock.now() - crashedAt - 5_000)).toBeLessThan(100);
+    await sim.clock.runUntil(() => left.includes("back"));
+    expect(Math.abs(sim.clock.now() - closedAt - 5_000)).toBeLessThan(100);
+  });
+
   test("a node that shuts down emits no `leave` for the members on other nodes", async () => {
     const options = { channels: { "room:*": { presence: true, leaveDelayMs: 0 } } };
     await using it = await world(options);
@@ -828,6 +882,24 @@ test("a connection that is registered again with another userId belongs only to 
   expect(events).toEqual(["leave ann", "join bob"]);
   expect(await room.members()).toMatchObject([{ userId: "bob", info: "first" }]);
 });
+
+test.each(["userId", "socket"])(
+  "a connection leaves nothing behind if a `leave` listener unregisters it while it gets a new %s",
+  async (changed) => {
+    await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 0 } } });
+    const { sim, a } = it;
+    const room = a.cluster.channel("room");
+    const present = new Set<string | null>();
+    room.on("join", ({ userId }) => present.add(userId));
+    room.on("leave", ({ userId }) => present.delete(userId));
+    room.on("leave", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+    const socket = a.connect("1", Infinity, { userId: "ann" });
+    await sim.settle(room.add("1"));
+    if (changed === "userId") a.cluster.registerConnection("1", { userId: "bob" }, socket);
+    else a.connect("1", Infinity, { userId: "bob" });
+    expect([[...present], await sim.settle(a.cluster.user("bob").connections())]).toEqual([[], []]);
+  },
+);
 
 test("a node that has shut down leaves no timers", async () => {
   const sim = new SimCluster(7);
@@ -966,6 +1038,21 @@ describe("a node that does not answer", () => {
       await sim.clock.advance(10);
       expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
     }
+  });
+
+  test("SDK clients are warned of missed publications if an unreachable node restarts before it times out", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    sim.hub.partition([["a", "c"], ["b"]], { cut: true });
+    await sim.settle(b.cluster.channel("news").publish("hi", { timeoutMs: 500 }));
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    sim.hub.heal();
+    await sim.node("b");
+    await sim.clock.runUntil(() => a.events.includes("down b restarted"), 5_000);
+    await sim.clock.advance(10);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
   });
 
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
