@@ -1,10 +1,9 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
-import { hasCode } from "../lib/errors.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
-import type { ChannelRequests } from "./channel_requests.ts";
+import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import { checkChannelName, type Member } from "./contract.ts";
 import type { Feeds } from "./feeds.ts";
 
@@ -44,6 +43,8 @@ export class MemberLists {
    * the node last yielded to the event loop.
    */
   #encoding = Promise.resolve(0);
+  /** For each channel, the last member list that is waiting to be encoded. */
+  readonly #lastTexts = new Map<string, Promise<string>>();
 
   constructor(
     { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
@@ -64,7 +65,7 @@ export class MemberLists {
    * still close the user's connections on the remaining nodes.
    */
   ofUser(userId: string): Promise<Member[]> {
-    return this.#listed(userAudience(userId), "skip");
+    return this.#listed(userAudience(userId), () => {});
   }
 
   /** See `Channel.members`. */
@@ -84,20 +85,34 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
+    const enqueue = (): Promise<string> =>
+      this.#paced(() => {
+        checkWanted();
+        // The list must not overtake the `join` and `leave` events that it already reflects.
+        this.#feeds.flush(name, sink);
+        return JSON.stringify(presence?.members() ?? listed);
+      });
+    // Each channel has at most one list in the shared queue, so a large channel cannot starve the others.
+    const text = this.#lastTexts.get(name)?.then(enqueue, enqueue) ?? enqueue();
+    this.#lastTexts.set(name, text);
+    try {
+      return await text;
+    } finally {
+      if (this.#lastTexts.get(name) === text) this.#lastTexts.delete(name);
+    }
+  }
+
+  /** Adds `encode` to a queue that all channels share, and that yields after `TURN_CHARACTERS`. */
+  #paced(encode: () => string): Promise<string> {
     const earlier = this.#encoding;
-    const text = earlier.then(() => {
-      checkWanted();
-      // Sends the pending `join` and `leave` events first, because the list already includes these changes.
-      this.#feeds.flush(name, sink);
-      return JSON.stringify(presence?.members() ?? listed);
-    });
+    const text = earlier.then(encode);
     this.#encoding = text.then(async ({ length }) => {
       const characters = await earlier + length;
       if (characters < TURN_CHARACTERS) return characters;
       await sleep(this.#clock, 0);
       return 0;
     }, () => earlier);
-    return await text;
+    return text;
   }
 
   /**
@@ -109,15 +124,15 @@ export class MemberLists {
     const listing = this.#listings.get(name);
     const again = (): Promise<Member[]> => this.#sharedListing(name);
     if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
-    const current = this.#listed(channelAudience(name), "reject").finally(() => this.#listings.delete(name));
+    const current = this.#listed(channelAudience(name), skipUnreachable).finally(() =>
+      this.#listings.delete(name)
+    );
     this.#listings.set(name, { current });
     return current;
   }
 
-  /**
-   * Lists the connections of a channel or user (`audience`). Queries every node that may have some of them.
-   */
-  async #listed(audience: string, onOverload: "skip" | "reject"): Promise<Member[]> {
+  /** Lists an audience's connections by querying every node that may have subscribers. */
+  async #listed(audience: string, failed: (thrown: unknown) => void): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();
     const list = async (nodeId: string): Promise<void> => {
@@ -132,10 +147,6 @@ export class MemberLists {
         }
         after = page.next;
       }
-    };
-    // If one node is lost or times out, the members on the other nodes are still listed.
-    const failed = (thrown: unknown): void => {
-      if (onOverload === "reject" && hasCode(thrown, "backpressure")) throw thrown;
     };
     await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
     return [...members.values()];

@@ -17,9 +17,6 @@ const SEPARATOR = "\0";
  */
 const LEFT = "left";
 
-/** How long to keep the last-seen time of a node that has gone down, in milliseconds. */
-const SILENCE_KEPT_MS = 600_000;
-
 type PresenceListener = (event: "join" | "leave", member: Member) => void;
 
 interface Watch {
@@ -39,11 +36,6 @@ export class Presence {
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new Map<string, Watch>();
-  /**
-   * For each node that has gone down, by nodeId: when this node last heard from it, in `Clock.now()`
-   * milliseconds.
-   */
-  readonly #silentSince = new Map<string, number>();
   /**
    * A counter that gives each write to `claims` a new handle. The handle acts as a version number: the table
    * reports an update only if the handle differs.
@@ -96,19 +88,11 @@ export class Presence {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const silentMsOf = (nodeId: string): number => {
-        const since = this.#silentSince.get(nodeId);
-        return since === undefined ? 0 : this.#clock.now() - since;
-      };
-      const emit: PresenceListener = (event, member) => {
-        for (const each of [...listeners]) this.#claims.guard(event, () => each(event, member));
-      };
       const attendance = new Attendance(
         this.#clock,
         leaveDelayMs,
         this.members(channel),
-        silentMsOf,
-        emit,
+        this.#emitterFor(listeners),
       );
       this.#watches.set(channel, watch = { attendance, listeners });
     }
@@ -121,21 +105,32 @@ export class Presence {
     };
   }
 
-  /** Must be called when a node that was silent for `silentMs` has gone down. */
-  nodeDown(nodeId: string, silentMs: number): void {
-    const now = this.#clock.now();
-    for (const [each, since] of this.#silentSince) {
-      if (now - since > SILENCE_KEPT_MS) this.#silentSince.delete(each);
-    }
-    this.#silentSince.set(nodeId, now - silentMs);
+  /**
+   * Returns a function that calls all listeners. If a listener causes another event, for example by
+   * unregistering a connection, that event waits until every listener has received the current one.
+   */
+  #emitterFor(listeners: ReadonlySet<PresenceListener>): PresenceListener {
+    const pending: Parameters<PresenceListener>[] = [];
+    return (...args) => {
+      pending.push(args);
+      if (pending.length > 1) return;
+      for (const [event, member] of pending) {
+        for (const each of [...listeners]) this.#claims.guard(event, () => each(event, member));
+      }
+      pending.length = 0;
+    };
   }
 
-  nodeUp(nodeId: string): void {
-    this.#silentSince.delete(nodeId);
+  /** Must be called when a node has timed out or crashed, after `silentMs` of silence. */
+  nodeLost(nodeId: string, silentMs: number): void {
+    const lostAt = this.#clock.now() - silentMs;
+    for (const { attendance } of this.#watches.values()) attendance.nodeLost(nodeId, lostAt);
   }
 
+  /** Stops calling the current listeners. Idempotent. */
   stop(): void {
     for (const { attendance } of this.#watches.values()) attendance.stop();
+    this.#watches.clear();
   }
 
   #changed(id: string): void {
@@ -153,8 +148,15 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
-    if (member !== undefined) attendance.present(member, !this.#isLearning(member.nodeId));
-    else attendance.absent(connectionIdIn(id), slot !== NONE);
+    if (member === undefined) return attendance.absent(connectionIdIn(id), slot !== NONE);
+    const earlier = attendance.memberOf(member.connectionId);
+    if (earlier !== undefined && earlier.userId !== member.userId) {
+      // The connectionId now belongs to another user. A `leave` listener may unregister the connection, so
+      // read the table again afterwards.
+      attendance.absent(member.connectionId, true);
+      return this.#changed(id);
+    }
+    attendance.present(member, !this.#isLearning(member.nodeId));
   }
 
   #member(id: string): Member | undefined {

@@ -304,9 +304,9 @@ export class PeerLink implements HandshakeLink, SessionLink {
     this.#downAt = this.#node.clock.now();
     this.quality.interrupted(this.#downAt);
     if (reason === "left") this.#reachable = false;
-    this.#node.down(session, reason);
-    // After a timeout or fault, the path may be broken even though it looks open, so close it. If the peer is
-    // alive, the transport opens a new path.
+    this.#node.down(session, reason, this.#downAt - this.#lastHeardAt);
+    // The path may be broken although it is open. So this node closes it, and the transport opens a new one
+    // if the peer is alive.
     if (reason === "timeout" || reason === "fault") path?.close(reason);
     if (reason !== "stopping" && this.hinted && !this.#initiator.busy) this.#retryIn(RETRY_FIRST_MS);
   }

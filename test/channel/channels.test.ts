@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { decodeToClient, KIND } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
+import { sleep } from "../../src/lib/clock.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import type { FakeSink } from "../support/fake_sink.ts";
@@ -414,7 +415,22 @@ describe("members", () => {
     expect([...new Set(lists.map(({ length }) => length))]).toEqual([100]);
   });
 
-  test("members() lists a newly added connection even if an older members() call is still in flight", async () => {
+  test("a client's member list does not wait for all the lists that clients of another channel have asked for", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const ids = Array.from({ length: 100 }, (_, index) => `member-${index}`);
+    const sinks = ids.map((id) => a.connect(id));
+    const info = "x".repeat(1_000);
+    await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room:large").add(id, { info }))));
+    const answered: string[] = [];
+    const ask = (name: string, sink: FakeSink): Promise<unknown> =>
+      a.cluster.clientChannels.membersJson(name, sink, () => {}).then(() => answered.push(name));
+    const burst = sinks.map((sink) => ask("room:large", sink));
+    await sim.settle(Promise.all([...burst, ask("room:small", a.connect("alice"))]));
+    expect(answered.indexOf("room:small")).toBeLessThan(20);
+  });
+
+  test("members() lists a connection that was added while an earlier call was in flight", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     for (const name of ["alice", "ann"]) a.connect(name);
@@ -447,6 +463,33 @@ describe("members", () => {
     // `second` waited for an earlier query about the same channel. That query failed, but `second` must
     // succeed.
     expect(await sim.settle(second)).toBe(100);
+  });
+
+  test("the list of channels rejects with `backpressure` instead of undercounting if a node is overloaded", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    const count = () =>
+      a.cluster.serving.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
+    // At most 10,000 requests to one node may be in flight.
+    const counts = await sim.settle(Promise.all(Array.from({ length: 10_001 }, count)));
+    expect([...new Set(counts)]).toEqual([1, "backpressure"]);
+  });
+
+  test("a shutdown rejects pending lists of members and channels instead of undercounting", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    sim.hub.setFaults({ latencyMs: 100 });
+    const codes = Promise.all([
+      codeOf(a.cluster.channel("news").members()),
+      codeOf(a.cluster.serving.channels.list({ limit: 1 })),
+    ]);
+    await sim.clock.advance(1);
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    expect(await sim.settle(codes)).toEqual(["not-running", "not-running"]);
   });
 
   test("members() returns exactly the current members while many join and leave", async () => {
@@ -638,6 +681,18 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
+  test("with leaveDelayMs 0, `leave` follows `join` even if an earlier `join` listener unregisters the connection", async () => {
+    await using it = await world({ channels: { "room:*": { presence: true, leaveDelayMs: 0 } } });
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    const events: string[] = [];
+    room.on("join", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+    for (const event of ["join", "leave"] as const) room.on(event, () => events.push(event));
+    a.connect("eve");
+    await sim.settle(room.add("eve"));
+    expect(events).toEqual(["join", "leave"]);
+  });
+
   test("the error of an async `join` or `leave` listener is logged, and does not end the process", async () => {
     const failed: unknown[] = [];
     await using it = await world({
@@ -694,7 +749,52 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
-  test("when a node with many channel members dies, a surviving node spreads the `leave` events over several turns of the event loop", async () => {
+  test("if a crashed node restarts before it times out, leaveDelayMs counts from the crash for its old members only", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, c } = it;
+    const left: string[] = [];
+    const room = c.cluster.channel("room:1");
+    room.on("leave", ({ connectionId }) => left.push(connectionId));
+    for (const id of ["lost", "back"]) {
+      a.connect(id);
+      await sim.settle(room.add(id));
+    }
+    const crashedAt = sim.clock.now();
+    sim.hub.partition([["a"], ["b", "c"]], { cut: true });
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    await sim.clock.advance(1_000);
+    sim.hub.heal();
+    const restarted = await sim.node("a", ROOMS);
+    await sim.clock.runUntil(() => c.events.includes("down a restarted"), 5_000);
+    restarted.connect("back");
+    await sim.settle(room.add("back"));
+    restarted.cluster.unregisterConnection("back");
+    const closedAt = sim.clock.now();
+    await sim.clock.runUntil(() => left.includes("lost"));
+    expect(Math.abs(sim.clock.now() - crashedAt - 5_000)).toBeLessThan(100);
+    await sim.clock.runUntil(() => left.includes("back"));
+    expect(Math.abs(sim.clock.now() - closedAt - 5_000)).toBeLessThan(100);
+  });
+
+  test("a node that shuts down emits no `leave` for the members on other nodes", async () => {
+    const options = { channels: { "room:*": { presence: true, leaveDelayMs: 0 } } };
+    await using it = await world(options);
+    const { sim, b } = it;
+    // Like a real transport, this one takes a moment to stop.
+    const transport = sim.hub.transport("d", sim.clock);
+    const stop = transport.stop.bind(transport);
+    transport.stop = () => sleep(sim.clock, 5).then(stop);
+    const { cluster } = await sim.node("d", { ...options, transportType: transport });
+    await sim.whole();
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("room:1").add("bob"));
+    const left: string[] = [];
+    cluster.channel("room:1").on("leave", ({ connectionId }) => left.push(connectionId));
+    await sim.settle(cluster.shutdown());
+    expect(left).toEqual([]);
+  });
+
+  test("when a node with many members dies, the `leave` events for clients are spread over several turns of the event loop", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const { channels } = a.cluster.serving;
@@ -786,6 +886,24 @@ test("a connection that is registered again with another userId belongs only to 
   expect(await room.members()).toMatchObject([{ userId: "bob", info: "first" }]);
 });
 
+test.each(["userId", "socket"])(
+  "a connection leaves nothing behind if a `leave` listener unregisters it while it gets a new %s",
+  async (changed) => {
+    await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 0 } } });
+    const { sim, a } = it;
+    const room = a.cluster.channel("room");
+    const present = new Set<string | null>();
+    room.on("join", ({ userId }) => present.add(userId));
+    room.on("leave", ({ userId }) => present.delete(userId));
+    room.on("leave", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+    const socket = a.connect("1", Infinity, { userId: "ann" });
+    await sim.settle(room.add("1"));
+    if (changed === "userId") a.cluster.registerConnection("1", { userId: "bob" }, socket);
+    else a.connect("1", Infinity, { userId: "bob" });
+    expect([[...present], await sim.settle(a.cluster.user("bob").connections())]).toEqual([[], []]);
+  },
+);
+
 test("a node that has shut down leaves no timers", async () => {
   const sim = new SimCluster(7);
   const node = await sim.node("a", ROOMS);
@@ -868,7 +986,25 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
-  test("if a node starts during a partition, SDK clients are warned of missed publications when the partition heals", async () => {
+  test("the queue for a suspect node counts the memory of empty publications", async () => {
+    await using it = await world({ peerTimeoutMs: 20_000 });
+    const { sim, a, c } = it;
+    const room = a.cluster.channel("news");
+    let heard = 0;
+    c.cluster.channel("news").on("message", () => heard++);
+    await sim.clock.advance(100);
+    sim.hub.partition([["a", "b"], ["c"]]);
+    await sim.clock.runUntil(() => a.cluster.view().nodes.some(({ status }) => status === "suspect"));
+    // The first publication fills the lane. The second one leaves 10 kB of the queue free.
+    const long = ROUTER_DEFAULTS.waitingBytesMax - 10_000;
+    for (const length of [long, long, ...Array(100).fill(0)]) await room.publish(new Uint8Array(length));
+    sim.hub.heal();
+    await sim.clock.runUntil(() => heard > 2);
+    await sim.settle(room.publish("last"));
+    expect(heard).toBeLessThan(50);
+  });
+
+  test("if a node starts during a partition, SDK clients are later warned of missed publications; a normal start causes no warning", async () => {
     await using it = await world();
     const { sim, a } = it;
     const alice = a.connectSdk("alice");
@@ -905,6 +1041,21 @@ describe("a node that does not answer", () => {
       await sim.clock.advance(10);
       expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
     }
+  });
+
+  test("SDK clients are warned of missed publications if an unreachable node restarts before it times out", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    sim.hub.partition([["a", "c"], ["b"]], { cut: true });
+    await sim.settle(b.cluster.channel("news").publish("hi", { timeoutMs: 500 }));
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    sim.hub.heal();
+    await sim.node("b");
+    await sim.clock.runUntil(() => a.events.includes("down b restarted"), 5_000);
+    await sim.clock.advance(10);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
   });
 
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {

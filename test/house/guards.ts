@@ -92,6 +92,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a lane refuses fragments that exceed its receive window or its maximum frame size",
   },
   {
+    harm: "a packet that waits in a socket is overwritten by the next packet",
+    file: "transports/ws_path.ts",
+    guard: " && this.#socket.bufferedBytes === 0",
+    instead: "",
+    testFile: "test/transports/ws_sockets.test.ts",
+    testName: "both ends of a path reuse a packet's buffer, but only after the socket has written the packet",
+  },
+  {
     harm: "unauthenticated sockets accumulate without limit",
     file: "transports/ws_path_table.ts",
     guard: "const UNPROVEN_PATHS_MAX = 128;",
