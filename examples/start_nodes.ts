@@ -343,8 +343,8 @@ export class Demo {
   }
 
   /**
-   * Returns the peer whose packets node `name` must drop, if any. To block a link, only one end needs to drop
-   * packets, so only the first node in `#blocked` does.
+   * If the node `name` must drop a peer's packets, returns that peer. Only the first of the two nodes in
+   * `#blocked` drops packets, which is enough to block their link.
    */
   #blockedBy(name: string): string | undefined {
     return this.#blocked[0] === name ? this.#blocked[1] : undefined;

@@ -161,7 +161,8 @@ export const scenarios = {
 const listed = new Set(Object.values(scenarios).flatMap(({ files, reduced }) => reduced ? [] : files));
 const isScaled = (file) => readFileSync(join(root, file), "utf8").includes('/support/scale.ts"');
 
-// Collects the shortened test files that no scenario above runs in full, so that no test case is forgotten.
+// `npm test` runs some test files with fewer cases or rounds. This scenario runs those files in full, unless
+// a scenario above already does.
 scenarios.remaining = {
   claim:
     "The tests that npm test shortens, and that no other scenario has, pass with all their cases and rounds.",

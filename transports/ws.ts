@@ -73,8 +73,8 @@ export interface WsTransportOptions {
   /** Opens sockets. Default: the dialer of the runtime. */
   readonly dialer?: Dialer;
   /**
-   * Resolves a host name to its IP addresses. By default, the transport uses the system's resolver, or
-   * resolves no names if `dialer` is set.
+   * Resolves a host name to its IP addresses. Default: the system's resolver. With a custom `dialer`, there
+   * is no default, and the dialer gets the unresolved host names.
    */
   readonly addressesOf?: AddressesOf;
 }
@@ -346,8 +346,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   #found(path: WsPath, nodeId: string): void {
     const loop = this.#loops.get(path);
     const url = path.hello?.url;
-    // Several nodes can share an address, for example behind a load balancer. Assume that this address leads
-    // only to the peer if the peer announces it, unless this node announces the same address.
+    // Several nodes can share an address, for example behind a load balancer. The dialled address counts as
+    // unshared if the peer announces that address and this node does not.
     loop?.found(nodeId, url !== undefined && url !== this.#ownUrl() && url === socketOrigin(loop.url));
   }
 
@@ -356,8 +356,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const reached = proven.flatMap(({ nodeId }) => nodeId ?? []);
     return this.#book.listed(reached).map(({ entry, nodeId }) => ({
       entry,
-      // This node may be unable to dial `entry` although the peer at that address has connected to this node.
-      // In that case, takes the nodeId of the peer whose hello announces `entry` as its address.
+      // `nodeId` is unknown if this node cannot dial `entry`. The peer at that address may have dialled this
+      // node, though, so look for a peer that has announced `entry` as its own address.
       nodeId: nodeId ?? proven.find(({ hello }) => hello?.url === entry)?.nodeId,
     }));
   }

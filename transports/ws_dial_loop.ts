@@ -200,8 +200,8 @@ export class DialLoop {
   }
 
   /**
-   * Resolves the host name and dials one of its IP addresses at random. If this node dialled the name itself,
-   * the operating system would always try the addresses in the same order, with this node's own address first
+   * Resolves the host name and dials one of its IP addresses at random. Given only the host name, the
+   * operating system would always try the addresses in the same order, with this node's own address first
    * (RFC 6724, section 6).
    */
   async #dialAnyAddress(): Promise<void> {

@@ -81,7 +81,10 @@ export class WsPath implements Path {
   readonly #socket: Socket;
   readonly #handlers: PathHandlers;
   readonly #pool: PacketPool;
-  /** Sent packets that return to the pool once the socket has written everything to the kernel. */
+  /**
+   * The packets that the socket may still be writing. They return to the pool once the socket has written
+   * everything to the kernel.
+   */
   readonly #unwritten: Bytes[] = [];
   readonly #packetBytesMax: number;
   readonly #deadline: Timer;

@@ -18,7 +18,7 @@ export interface RuntimeResult extends Provenance {
   readonly presence: Measured;
 }
 
-/** The target for a node's memory usage, in bytes per channel member on another node. */
+/** The target for how many bytes of memory a node uses for each remote channel member. */
 const MEMBERSHIP_BYTES_AIM = 300;
 /** The target for joins per second. A join counts once it has been replicated to all nodes. */
 const PER_SECOND_AIM = 50_000;

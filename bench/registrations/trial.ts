@@ -89,8 +89,8 @@ export async function million(runtimes: ThreeRuntimes, routes: number): Promise<
     Drop[]
   >;
   const left = Date.now();
-  // Stops the third node without waiting for its process to exit. The measurement ends earlier, when the
-  // other two nodes have removed the third node's routes.
+  // Stops the third node. The measurement ends when the other two nodes have removed the third node's routes.
+  // The process may take longer to exit, so `ended` is awaited last.
   const ended = third[Symbol.asyncDispose]();
   const drops = await hear;
   await ended;

@@ -10,8 +10,8 @@ import { bufferedBytes, serveBare, type ServerEnd } from "../support/bare_server
 import { chunksOf, type Owner, type Source } from "./contract.ts";
 
 /**
- * The buffer limit of the source, and also of the relay, in bytes. The limit is divided equally among the
- * clients, but each client gets at least `BUFFERED_BYTES_MIN`.
+ * How many bytes the source and the relay may each buffer. The limit is divided equally among the clients,
+ * but each client gets at least `BUFFERED_BYTES_MIN`.
  */
 const BUFFERED_BYTES_MAX = 1_048_576;
 const BUFFERED_BYTES_MIN = 65_536;

@@ -46,8 +46,8 @@ export const MEMORY_CASES: readonly MemoryCase[] = [
 ];
 
 /**
- * The results for one combination of source runtime and owner runtime. The benchmark cases take turns, so
- * their rounds with the same index ran at about the same time and can be compared.
+ * The results for one pair of runtimes. The benchmark cases take turns, one round at a time. So round n of
+ * every case ran at about the same time, which makes these rounds comparable.
  */
 export interface PairResult extends Provenance {
   /** The runtimes of the sending node and the clients' node: `node > bun`, or just `bun` if both use Bun. */

@@ -5,8 +5,8 @@ import type { Member } from "./contract.ts";
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
   /**
-   * The `Member` to report during the grace period and in the `leave` event. At those times, it describes the
-   * person's last connection.
+   * The details of one of this person's connections. Once all connections are gone, this is the one that left
+   * last. `awaited()` and the `leave` event report it.
    */
   member: Member;
   connections: number;
@@ -50,9 +50,10 @@ export class Attendance {
   }
 
   /**
-   * Must be called when a connection has joined the channel, and when its details have changed. If the person
-   * is new, `isNews` decides whether `join` is emitted. `isNews` is false while this node is still learning
-   * who the members are. If the connection's userId has changed, call `absent()` first.
+   * Must be called when a connection has joined the channel, and when its details have changed. Emits `join`
+   * if `isNews` is true and the user (or anonymous connection) was not a member yet. `isNews` is false while
+   * this node is still learning who the members are. If the connection's userId has changed, call `absent()`
+   * first.
    */
   present(member: Member, isNews: boolean): void {
     if (this.#came(member) && isNews) this.#emit("join", member);
@@ -84,8 +85,9 @@ export class Attendance {
   }
 
   /**
-   * Makes the grace period of a failed node's connections count from `lostAt`. Must be called before `absent()`
-   * is called for them. Does not affect connections that the node accepts after a restart.
+   * Records that a node failed at `lostAt`. The grace period of the node's current connections starts at that
+   * time. Connections that the node accepts after a restart are not affected. Call this before calling
+   * `absent()` for the lost connections.
    */
   nodeLost(nodeId: string, lostAt: number): void {
     for (const place of this.#places.values()) if (place.member.nodeId === nodeId) place.lostAt ??= lostAt;

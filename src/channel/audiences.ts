@@ -90,7 +90,8 @@ export class Audiences {
         if (!partitions.frame(session, frame)) this.#memberReplication.frame(session, frame);
       },
       down: (session, reason, silentMs) => {
-        // If this node is the one that stops, the peer's members have not left.
+        // When this node shuts down, the peer's clients stay in their channels. Stops the presence listeners
+        // so that they get no false `leave` events.
         if (reason === "stopping") this.#presence.stop();
         if (reason === "timeout" || reason === "restarted") {
           this.#presence.nodeLost(session.nodeId, silentMs);
@@ -102,8 +103,8 @@ export class Audiences {
   }
 
   /**
-   * Runs one step of checking the counts stored in the subscription and member tables, like
-   * `Directory.verify`. Returns how many counts this step corrected.
+   * Runs one step of an incremental recount of the subscriptions and channel members, like
+   * `Directory.verify`. Returns how many wrong counts this step corrected.
    */
   verify(): number {
     return this.#subscriptionClaims.verify() + this.#memberClaims.verify();

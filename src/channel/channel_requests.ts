@@ -55,8 +55,9 @@ export class ChannelRequests {
 }
 
 /**
- * Handles the error of one node in a query to several nodes. A node that is lost or times out is skipped.
- * Rethrows after an overload or this node's shutdown, because the result would omit a reachable node.
+ * Handles one node's error in a query to several nodes. Ignores the error if that node is lost or has timed
+ * out. Rethrows `backpressure` and `not-running`, because ignoring these errors would leave a reachable node
+ * out of the result.
  */
 export function skipUnreachable(thrown: unknown): void {
   if (hasCode(thrown, "backpressure") || hasCode(thrown, "not-running")) throw thrown;

@@ -385,8 +385,8 @@ export class Channels {
     let denied: number | undefined;
     for (;;) {
       const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
-      // `denied` is the stamp of the route whose owner answered `not-found`. Retrying that route could loop
-      // forever, so a retry needs a new registration of the connection, which has a new stamp.
+      // Never retries a route whose owner has answered `not-found`, because that could loop forever. `denied`
+      // is that route's stamp. If the client has reconnected, its route has a new stamp and is tried.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);

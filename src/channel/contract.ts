@@ -80,8 +80,8 @@ export interface Channel {
    * `invalid-option`, `too-large`, `node-lost` or `timeout`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
-   * The client may also subscribe to the same channel, with `subscribe()` or through the `channels` of its
-   * identity. If `authorize` refuses that subscription, the one made by `add()` ends too.
+   * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
+   * identity. If `authorize` then refuses the client, the connection leaves the channel despite `add()`.
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**

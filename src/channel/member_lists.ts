@@ -43,7 +43,7 @@ export class MemberLists {
    * the node last yielded to the event loop.
    */
   #encoding = Promise.resolve(0);
-  /** For each channel, the last member list that is waiting to be encoded. */
+  /** For each channel, the pending JSON text of the most recently requested member list. */
   readonly #lastTexts = new Map<string, Promise<string>>();
 
   constructor(
@@ -92,7 +92,8 @@ export class MemberLists {
         this.#feeds.flush(name, sink);
         return JSON.stringify(presence?.members() ?? listed);
       });
-    // Each channel has at most one list in the shared queue, so a large channel cannot starve the others.
+    // Waits for the channel's previous list before entering the encoding queue that all channels share. This
+    // way, many requests for one channel cannot starve other channels.
     const text = this.#lastTexts.get(name)?.then(enqueue, enqueue) ?? enqueue();
     this.#lastTexts.set(name, text);
     try {
@@ -102,7 +103,10 @@ export class MemberLists {
     }
   }
 
-  /** Adds `encode` to a queue that all channels share, and that yields after `TURN_CHARACTERS`. */
+  /**
+   * Adds `encode` to a queue that all channels share. The queue yields to the event loop each time it has
+   * encoded at least `TURN_CHARACTERS` characters.
+   */
   #paced(encode: () => string): Promise<string> {
     const earlier = this.#encoding;
     const text = earlier.then(encode);

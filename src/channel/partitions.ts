@@ -2,8 +2,9 @@ import { CONTROL, type Session } from "../link/contract.ts";
 import { MEMBERS_PORT } from "./contract.ts";
 
 /**
- * A one-byte frame that tells a peer: "I had already joined the cluster when our session began." Replication
- * frames use the same port (`MEMBERS_PORT`), but never start with this byte.
+ * A one-byte frame by which a node tells a peer that the node had joined the cluster before their session
+ * began. It cannot be confused with the replication frames on `MEMBERS_PORT`, which never start with this
+ * byte.
  */
 const ALREADY_JOINED = 255;
 
@@ -11,10 +12,10 @@ const ALREADY_JOINED = 255;
 const UNREACHABLE_MAX = 1_000;
 
 /**
- * Detects the end of a network partition, during which this node may have missed a peer's publications.
- * There are two cases:
- * - Both nodes were already serving clients when they connected.
- * - The peer went silent and has restarted since. Its old process may have kept publishing in between.
+ * Detects the end of a network partition, during which this node may have missed a peer's publications. A new
+ * session with a peer counts as the end of a partition in two cases:
+ * - Both nodes were already serving clients before the session began.
+ * - The peer became unreachable and has restarted since. It may have kept publishing until the restart.
  */
 export class Partitions {
   readonly #onHealed: () => void;

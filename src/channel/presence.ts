@@ -68,8 +68,8 @@ export class Presence {
 
   /**
    * Returns the members of a channel. While the channel has `join` or `leave` listeners, the list includes
-   * disconnected members whose grace period (`leaveDelayMs`) is still running. These members reconnect
-   * without a `join` event, so the list is the caller's only way to learn of them.
+   * disconnected members whose grace period (`leaveDelayMs`) is still running. No `join` event fires when
+   * such a member reconnects, so if the list omitted the member, the caller would never learn of it.
    */
   members(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
@@ -137,8 +137,8 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // If two nodes list the member, the member has moved, and `LEFT` comes from the old node. Ignore `LEFT`:
-    // the old node is about to delete its entry, and only the new node's entry will remain.
+    // The winning entry says `LEFT`, but a second node also has an entry for this member. So the member has
+    // moved to the second node and is still present. The old node will delete its `LEFT` entry shortly.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);
@@ -151,8 +151,8 @@ export class Presence {
     if (member === undefined) return attendance.absent(connectionIdIn(id), slot !== NONE);
     const earlier = attendance.memberOf(member.connectionId);
     if (earlier !== undefined && earlier.userId !== member.userId) {
-      // The connectionId now belongs to another user. A `leave` listener may unregister the connection, so
-      // read the table again afterwards.
+      // The connectionId now belongs to another user, so the previous user leaves. `absent()` may call a
+      // `leave` listener that unregisters the connection, so `#changed()` must then read the table again.
       attendance.absent(member.connectionId, true);
       return this.#changed(id);
     }

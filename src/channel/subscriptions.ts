@@ -66,9 +66,9 @@ export class Subscriptions {
   }
 
   /**
-   * Returns a sequence number in the change log of `claims`. A peer that has applied the log up to that
-   * number knows that this node subscribes to the audience (a channel or a user). Returns 0 if the audience
-   * has no local connections or listeners.
+   * Returns how far a peer must have applied the change log of `claims` to know that this node subscribes to
+   * the audience (a channel or a user). The result is a sequence number, or 0 if the audience has no local
+   * connections or listeners.
    */
   changeOf(name: string): number {
     return this.#audiences.get(name)?.change ?? 0;

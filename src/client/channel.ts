@@ -83,8 +83,9 @@ export class Channel implements ClientChannel {
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
-    // The node validates the channel name, but cannot detect these two mistakes after UTF-8 encoding: a
-    // non-string such as null becomes the text "null", and a lone surrogate becomes U+FFFD.
+    // The node validates channel names, but the client must reject non-strings and lone surrogates. UTF-8
+    // encoding would hide both from the node: null becomes the text "null", and a lone surrogate becomes
+    // U+FFFD.
     this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
@@ -106,7 +107,8 @@ export class Channel implements ClientChannel {
   async unsubscribe(): Promise<void> {
     this.#end(new FlotillaError("aborted", "cannot subscribe: unsubscribe() was called"));
     // Sends the unsubscribe request even if `subscribe()` was never called, because a server may have
-    // subscribed the client. A disconnected client has no subscription to end.
+    // subscribed the client. A disconnected client needs no request, because its subscriptions ended with the
+    // connection.
     await this.#leave();
   }
 
@@ -127,8 +129,8 @@ export class Channel implements ClientChannel {
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
       this.#events.on("leave", (member) => changes.set(personOf(member), null)),
-      // After a reconnect, the client requests the member list again. The new list already reflects the
-      // changes collected so far.
+      // After a reconnect, the client requests the member list again. The new list already reflects the joins
+      // and leaves in `changes`, so they are discarded.
       this.#events.on("connected", () => changes.clear()),
     ];
     try {
@@ -185,8 +187,8 @@ export class Channel implements ClientChannel {
       if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else {
-        // This request has failed, but a newer subscribe request may still succeed. Unsubscribe, so that the
-        // node does not keep a subscription that the client has given up.
+        // The client now gives up the subscription. If a newer subscribe request was already sent, the node
+        // may still grant that request, so the client must also unsubscribe.
         if (number < this.#lastNumber) void this.#leave();
         this.#removed(error);
       }

@@ -410,8 +410,8 @@ export class Client implements FlotillaClient {
 }
 
 /**
- * Returns a function that sends `data`. Binary data are copied at once, because the application may change
- * them before they are sent.
+ * Returns a function that sends `data`. Copies binary data immediately, because the application may modify
+ * its buffer before the message is sent.
  */
 function sendingOf(data: string | Uint8Array): Send {
   const frame = typeof data === "string" ? data : encodeMessage(data);

@@ -22,8 +22,8 @@ export class Dialler {
   readonly #settings: ClientSettings;
   #redirect: URL | undefined;
   /**
-   * The number of redirects since the last stable connection. Goes back to 0 instead of exceeding
-   * `REDIRECTS_MAX`.
+   * The number of redirects followed since the last stable connection. At `REDIRECTS_MAX`, the client ignores
+   * the next redirect and resets this count.
    */
   #redirects = 0;
 

@@ -19,8 +19,8 @@ const CREDIT_BYTES = 131_072;
  */
 const CREDIT_CHUNKS = 1_024;
 /**
- * When the application reads a chunk, a credit is sent if the last credit is this many milliseconds old.
- * Without these credits, the node would mistake a slow reader for a stalled one and end the stream.
+ * When the application reads a chunk, the client sends a credit if it has sent none for this many
+ * milliseconds. Otherwise, the node would mistake a slow reader for a stalled one and end the stream.
  */
 const CREDIT_MS = 1_000;
 

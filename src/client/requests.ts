@@ -7,8 +7,9 @@ import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
 /**
- * The client refuses new requests when this many are pending. It accepts `isOnce` requests, such as subscribe
- * requests, until twice as many are pending. A backlog therefore cannot keep the client from resubscribing.
+ * The maximum number of pending requests. The limit is twice as high for `isOnce` requests, which include
+ * subscribe requests. The client can therefore resubscribe even when ordinary requests have reached the
+ * limit.
  */
 const REQUESTS_MAX = 10_000;
 
@@ -33,8 +34,9 @@ export class Requests {
   }
 
   /**
-   * Makes a request and resolves with its reply. The callback `post` must call `send` now, or queue `send`
-   * until the client has reconnected. If `post` can do neither, it must return false.
+   * Makes a request and resolves with its reply. The callback `post` receives a function that sends the
+   * request. `post` must call that function now or queue it until the client has reconnected, and must return
+   * false if it can do neither.
    */
   ask(
     topic: number,

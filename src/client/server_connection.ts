@@ -51,8 +51,9 @@ export class ServerConnection implements StreamFeedback {
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
-   * Whether `onConnect` has finished. While `onConnect` runs, it may be waiting for a reply, so replies
-   * overtake queued events. Afterwards, replies and events are delivered in order of arrival.
+   * Whether `onConnect` has finished. Until then, events are queued but replies are delivered at once,
+   * because `onConnect` may be waiting for a reply. Afterwards, replies and events are delivered in order of
+   * arrival.
    */
   inUse = false;
   readonly #messageBytesMax: number;

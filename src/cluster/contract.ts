@@ -430,8 +430,8 @@ export interface Cluster {
    * `not-found` or `timeout`.
    *
    * If the cluster cannot elect a leader because the witness does not vote, you can remove the witness. The
-   * running nodes then elect a leader and continue with their own logs. Log entries that exist only on an
-   * unreachable node are lost, so first make sure that there are none.
+   * running nodes then elect a leader and continue with their own logs. First make sure that no log entry
+   * exists only on an unreachable node, because that entry would be lost.
    */
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
   /** The cluster as this node sees it. */

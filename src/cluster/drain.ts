@@ -115,8 +115,8 @@ export class Drain {
   }
 
   /**
-   * Returns the close reason that redirects a client that connects during the drain. `requestUrl` is the URL
-   * of the client's request, if the redirect must preserve its query string.
+   * Returns a close reason that redirects a client to another node. Used for clients that connect during the
+   * drain. Pass the client's `requestUrl` if the redirect must preserve the query string.
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string {
     const { redirects } = this.#parts;
@@ -188,9 +188,9 @@ export class Drain {
   // --- Batches ---
 
   /**
-   * Returns the next clients to move. Skips clients with an open stream or request. A busy client may never
-   * be without an open request, so in the last `LAST_CALL_MS` before the deadline, clients with open requests
-   * are moved too. That margin leaves time to send the outstanding replies.
+   * Returns the next clients to move. Skips clients with an open stream. Also skips clients with an open
+   * request, but only until `LAST_CALL_MS` before the deadline, because a busy client may always have a
+   * request open. The node uses the remaining time to send the outstanding replies.
    */
   #nextBatch(): LocalConnection[] {
     const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
@@ -279,7 +279,8 @@ export class Drain {
   /**
    * Estimates how many clients without a stable id have moved. These clients get a new id when they
    * reconnect, so they cannot be tracked one by one. The estimate is the number of connections that the other
-   * nodes have gained. Behind a load balancer, a node may gain more clients than were redirected to it.
+   * nodes have gained. It ignores where the clients were redirected, because a load balancer may send them to
+   * any node.
    */
   #countAnonymous(): void {
     for (const [nodeId, before] of this.#counted) {

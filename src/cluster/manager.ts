@@ -368,7 +368,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = earlier?.outbox.sink === sink ? earlier.outbox : outboxes.open(sink);
     const connection = directory.register(connectionId, complete, outbox, provided);
     if (earlier?.outbox === outbox) return this.#channels.changed(connection, earlier);
-    // `opened()` comes first, because `#replaced()` calls listeners that may unregister the new connection.
+    // `opened()` must run while the new connection is still registered. So it runs before `#replaced()`,
+    // whose listeners may unregister that connection.
     this.#channels.opened(connection);
     if (earlier !== undefined) this.#replaced(earlier);
     this.#events.emit("connectionopen", { connectionId, endpoint });

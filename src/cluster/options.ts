@@ -181,9 +181,9 @@ export interface ClusterOptions {
    */
   readonly clockSkewMaxMs?: number | undefined;
   /**
-   * Whether this node moves some of its clients away when another node becomes available, after that node's
-   * startup or `undrain()`. This node moves clients only while it has significantly more than the average. It
-   * moves at most 100 clients a second, and each client at most once per rebalancing. Default false.
+   * Whether this node moves some of its clients away when another node starts or calls `undrain()`. This node
+   * moves clients only while its client count is significantly above the cluster's average. It moves at most
+   * 100 clients a second, and each client at most once per rebalancing. Default false.
    */
   readonly rebalance?: boolean | undefined;
   /**

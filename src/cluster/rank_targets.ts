@@ -14,8 +14,8 @@ export interface TargetCandidate {
 /** The maximum score penalty for each ranking criterion. */
 export interface RankWeights {
   /**
-   * The node with the most connections loses this many points. Other nodes lose points in proportion to their
-   * connections. Default 100.
+   * The penalty for the node with the most connections. Nodes with fewer connections get a proportionally
+   * smaller penalty. Default 100.
    */
   readonly connections: number;
   /** The penalty for a node whose link quality is 0. The penalty falls to 0 at quality 100. Default 10. */

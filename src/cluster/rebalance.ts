@@ -32,7 +32,7 @@ export interface RebalanceParts
 
 /**
  * Moves some of this node's clients to other nodes. Rebalancing begins when another node starts to accept
- * clients, because that node has just started or has ended a drain.
+ * clients, either at its startup or after a drain.
  *
  * Only the clients that are connected at that moment can be moved, each at most once. So no client is
  * redirected in a loop, even if a load balancer always sends the client back to this node.

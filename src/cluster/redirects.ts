@@ -16,8 +16,8 @@ import { closeReason, isRedirect, redirectUrl } from "./redirect.ts";
  */
 const DEPART_MS_MAX = 5_000;
 /**
- * How long an SDK client may keep sending messages after this node has asked it to move to another node.
- * Applies if the caller of `send()` gives no deadline.
+ * How long an SDK client may keep sending messages after it was redirected to another node. This is the
+ * default for calls of `Redirects.send()` without a deadline.
  */
 const UPLOAD_MS_MAX = 30_000;
 
@@ -106,8 +106,8 @@ export class Redirects {
   }
 
   /**
-   * Closes the socket of a departing client. If the client is still sending or a request is unanswered,
-   * checks again later instead, unless the deadline has passed.
+   * Closes the socket of a departing client once the client is idle or the deadline has passed. Until then,
+   * schedules another check. A client is idle if it has stopped sending and has no unanswered requests.
    */
   #check(departing: Departing): void {
     const { outbox, deadline } = departing;

@@ -67,8 +67,8 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Returns whether `bytes` more bytes fit into the budget, after taking memory from slow consumers if
-   * necessary.
+   * Evicts slow consumers until the budget has room for `bytes`. Returns false if it cannot free enough
+   * memory.
    */
   makeRoom(bytes: number): boolean {
     while (!this.fits(bytes)) {

@@ -96,9 +96,9 @@ interface Entry {
 }
 
 /**
- * The messages that the outbox accepted in one turn of the event loop. `from` and `to` are the values of the
- * counter `#acceptedWeight` before and after those messages. If older messages are still queued and belong to
- * no burst, this burst includes them too.
+ * The messages that the outbox accepted in one turn of the event loop, plus any older queued messages that no
+ * earlier burst covers. `from` is the value of `#acceptedWeight` before the burst's first message, and `to`
+ * is the value after its last message.
  */
 interface Burst {
   readonly from: number;
@@ -139,8 +139,8 @@ export class Outbox implements Consumer {
   #heldBytes = 0;
   #totalHeldBytes = 0;
   /**
-   * The outbox next reports its progress to `#memory` when it has freed this many bytes in total
-   * (`#totalHeldBytes - #heldBytes`). 0 if `#memory` expects no report.
+   * The threshold for the next progress report to `#memory`, or 0 if `#memory` expects no report. The report
+   * is due when the total of freed bytes (`#totalHeldBytes - #heldBytes`) reaches this value.
    */
   #roundEnd = 0;
   /** The weight of all messages in both queues: how many of their bytes count towards `outboxBytesMax`. */
@@ -153,8 +153,8 @@ export class Outbox implements Consumer {
    */
   #burst: Burst | undefined = undefined;
   /**
-   * A burst that reaches `outboxBytesMax` by itself, such as one long message. The getter `full` does not
-   * count this burst towards the limit. Only one such burst is exempt at a time.
+   * An oversized burst: the messages of one event loop turn, with a total size of at least `outboxBytesMax`.
+   * The getter `full` ignores these messages. Only one burst at a time gets this exemption.
    */
   #long: Burst | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
@@ -268,8 +268,8 @@ export class Outbox implements Consumer {
     if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst();
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
-    // After `finish()`, the outbox is about to close, and `close()` drops queued messages. In that state, the
-    // message goes straight to the socket even if the socket's buffer is full.
+    // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
+    // outbox is about to close, and `close()` would drop a queued message.
     if ((room || this.departing) && this.#queue.size === 0) return this.#hand(entry);
     entry.expiresAt = this.#clock.now() + remainingMs;
     if (typeof data !== "string") entry.data = compactBytes(data);
@@ -501,8 +501,9 @@ export class Outbox implements Consumer {
   #extendBurst(): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
-      // `full` normally ignores the messages of the current turn. With the policy `wait`, it counts them. No
-      // message is lost through this stricter limit, because the sender retries refused messages.
+      // The messages of the current turn normally do not count towards `outboxBytesMax` (see `full`). With
+      // `slowConsumer: "wait"` they do. This stricter limit loses no message, because the sender retries
+      // refused messages.
       const current = this.options.slowConsumer !== "wait";
       const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));

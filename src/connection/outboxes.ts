@@ -38,7 +38,7 @@ export class Outboxes {
   }
 
   /**
-   * Closes the socket of a connection whose id a newer connection has taken. Queued messages end with the
+   * Closes a connection's socket after a newer connection has taken over the id. Queued messages end with the
    * outcome `closed`. Messages that are already in the socket's buffer may still be sent. Their outcomes are
    * reported in `socketClosed()` at the latest.
    */

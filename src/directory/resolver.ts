@@ -92,8 +92,8 @@ export class Resolver {
     let denied = 0;
     for (;;) {
       const route = await this.resolve(connectionId, signal);
-      // `denied` is the stamp of the last route whose owner answered that the connection is gone. Only a
-      // newer route is tried next. Retrying the same route could loop forever.
+      // When a node answers that the connection is gone, `denied` records the timestamp of that route. Only a
+      // newer route is tried next, because retrying the same route could loop forever.
       if (route === undefined || route.stamp <= denied) return undefined;
       const { nodeId } = route;
       const own = route.local ? this.#own.get(connectionId) : undefined;
@@ -117,8 +117,8 @@ export class Resolver {
   /** Answers a peer's question, or applies a peer's answer. */
   apply(session: Session, frame: DirectoryFrame): void {
     if (frame.kind === "ask") {
-      // The peer will add the claim in this answer to its copy of the table. Flushes this node's pending
-      // table changes first, so that the claim does not overtake them.
+      // The answer may contain a claim, which the peer stores in its copy of the table. Send the pending
+      // table changes first, so that the peer gets these older changes before the claim.
       this.#replication.flush();
       const route = this.lookup(frame.id);
       const claim = route?.local ? { handle: route.handle, stamp: route.stamp } : undefined;

@@ -2,7 +2,7 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { MESSAGES, type Session } from "./contract.ts";
 
-/** Counted for each queued frame in addition to its bytes, because its objects take memory too. */
+/** The estimated memory overhead of a queued frame, in bytes. It counts towards the queue's limit. */
 const FRAME_OVERHEAD_BYTES = 256;
 
 /** A frame in two parts, so that `payload` need not be copied for each node. */

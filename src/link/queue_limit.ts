@@ -28,8 +28,8 @@ export class QueueLimit {
     // How many bytes the path can deliver within `rttMsMax` at the measured throughput. A coarse clock can
     // measure a round trip of 0 ms, so `|| 1` prevents a division by zero.
     const bytes = inFlightBytes * rttMsMax / (rttMs || 1);
-    // The limit can decrease only if the round trip exceeded `rttMsMax`. Otherwise, low throughput may just
-    // mean that there was little to send.
+    // Lower the limit only if the round trip exceeded `rttMsMax`. When round trips are short, low throughput
+    // may just mean that there was little to send.
     this.#bytes = Math.max(rttMs > rttMsMax ? BYTES_MIN : this.#bytes, bytes);
   }
 }

@@ -323,8 +323,8 @@ export class LinkSession implements Session {
   sayEnd(): void {
     const space = this.#space;
     if (space === undefined) return;
-    // On a lossless path, ignores the limit for bytes in flight. There the limit only keeps later packets
-    // from being delayed, and this node is about to stop sending.
+    // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
+    // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
       space.transmit({ ack: undefined, ping: false, end: 0, datagrams: [], fragments: [] });

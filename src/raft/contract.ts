@@ -34,7 +34,7 @@ export interface RaftPart {
   /** The replicated map. Throws `unsupported` on a witness, which does not hold the state. */
   readonly map: ReplicatedMap;
   /**
-   * Tells Raft the nodes' public URLs, which nodes are draining, and this node's load. Set by
+   * Gives Raft access to this node's load, and to each node's public URL and draining state. Set by
    * `ClusterManager`, which is created after Raft.
    */
   knowledge: NodeKnowledge;

@@ -61,8 +61,8 @@ export class Claims {
     table.put(self, id, handle, stamp, value);
     this.log.put(id, handle, stamp, value);
     // A new claim normally wins, because it gets a higher stamp than the current winner. At STAMP_MAX the
-    // stamps may tie, so the new claim may lose at once. The microtask lets `put()` return before the
-    // listeners report that loss to its caller.
+    // stamps may tie, so the new claim may lose at once. The listeners then run in a microtask, so that the
+    // caller does not learn of the loss before `put()` has returned.
     if (stamp === STAMP_MAX) queueMicrotask(() => this.changed(id));
     else this.changed(id);
   }
@@ -100,8 +100,8 @@ export class Claims {
   }
 
   /**
-   * Frees the memory of dropped claims in the next turns of the event loop. If a dropped claim was the one in
-   * effect for its id, calls the listeners with that id.
+   * Schedules a sweep that frees the memory of dropped claims over the next turns of the event loop. When the
+   * sweep frees the winning claim on an id, it calls the `onChange` listeners with that id.
    */
   sweepLater(): void {
     this.#sweeping ??= this.#clock.timer(0, () => {

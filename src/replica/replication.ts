@@ -18,15 +18,15 @@ interface ReplicationPeer {
   /** The sequence number of this node's latest change that the peer has confirmed. */
   confirmed: number;
   isSuspect: boolean;
-  /** The pending `Confirmation`s that this peer has not confirmed yet, oldest first. */
+  /** The `Confirmation`s that are waiting for this peer's answer, oldest first. */
   readonly owed: Deque<Confirmation>;
 }
 
 /** A promise that resolves when all peers have applied this node's changes up to `number`. */
 interface Confirmation {
   /**
-   * The sequence number of the last change to confirm. Until the peers are asked, further calls of
-   * `confirmed()` may raise this number.
+   * The sequence number of the last change that the peers must confirm. While `isAsked` is false, later calls
+   * of `confirmed()` share this object and may raise the number.
    */
   number: number;
   /** Whether the peers were asked to confirm the changes. */

@@ -245,8 +245,8 @@ export class ClaimTable {
       this.#heads.set(id, slot);
       return true;
     }
-    // The previous winner may belong to a dropped generation. Listeners do not know yet that this claim is
-    // gone, so any new winner counts as a change.
+    // If the previous winner's generation was dropped, listeners have not been told yet. In that case, always
+    // report a change, whichever claim wins now.
     const isDropped = this.#generationAt(head) === undefined;
     const before = isDropped ? undefined : { owner: this.ownerAt(head), handle: this.handleAt(head) };
     this.#rebuild(id, head, owner, slot);

@@ -51,8 +51,8 @@ export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
  * undefined if no timeout was given. Concurrent calls resolve in the order in which they were made. Rejects
  * with `timeout`, `aborted` or `not-running`.
  *
- * Pass `timeoutMs` only if the application has set it. Waiting for one unresponsive peer could use up the
- * whole default timeout, which would leave no time to send the message to the healthy nodes.
+ * Pass `timeoutMs` only if the application has set it. Do not pass the default delivery timeout: waiting for
+ * one unresponsive peer could use it all up, and leave no time to send the message to the healthy nodes.
  */
 export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
 

@@ -188,8 +188,9 @@ function unshared(data: Uint8Array): Bytes {
   return isUnshared(data) ? data : new Uint8Array(data);
 }
 
-// Returns false if `data` is in shared memory. Only messages to this node's own sockets are checked, because
-// the check is slow on Bun, where reading `buffer` allocates an object.
+// Whether `data` is backed by an ordinary `ArrayBuffer` rather than a `SharedArrayBuffer`. This check is slow
+// on Bun, where reading `buffer` allocates an object. So it runs only for messages to this node's own
+// sockets.
 function isUnshared(data: Uint8Array): data is Bytes {
   return data.buffer instanceof ArrayBuffer;
 }

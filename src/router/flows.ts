@@ -36,12 +36,12 @@ class Flow {
   handle = 0;
   blocked: Blocked | undefined = undefined;
   /**
-   * Whether further `held` answers must not block the flow. The owner of a slow client answers `held` to
-   * every call in flight, but later sends only one `writable`. If the flow blocked after that `writable`, it
-   * would wait in vain. This field is therefore set in two cases, until `restart()` clears it:
-   * - The first `held` has blocked the flow.
-   * - A call in flight timed out or was aborted. The flow ignores that call's answer, which may be the first
-   *   `held`.
+   * Whether the connection's owner may already have answered `held`. Only the first `held` may block the
+   * flow: the owner answers `held` to every call in flight, but sends only one `writable` to unblock the
+   * flow. A flow that blocked again after that `writable` would stay blocked.
+   *
+   * Set when a `held` arrives. Also set when a call in flight times out or is aborted, because that call's
+   * answer is ignored and may be `held`. Cleared by `restart()`.
    */
   held = false;
   /**
@@ -311,8 +311,8 @@ export class Flows {
     do {
       if (flow.inFlight === 0) flow.restart();
       if (!flow.stalled) this.#drain(flow);
-      // A call that was refused synchronously may need a retry. No later answer would trigger that retry, so
-      // this loop does.
+      // Loops to retry calls that were refused synchronously. With no call in flight, no answer will arrive
+      // to trigger the retry.
     } while (flow.inFlight === 0 && flow.blocked === undefined && flow.waits);
     flow.advancing = false;
     this.#closeIfIdle(flow);
@@ -333,8 +333,8 @@ export class Flows {
   // --- Answers to calls ---
 
   /**
-   * Retries or settles a call, depending on the answer from the connection's owner. `unsent` means that the
-   * session ended before the call was sent.
+   * Handles the answer from the connection's owner, by either retrying the call or ending it. `answer` is
+   * `unsent` if the session ended before the call was sent.
    */
   answered(call: Call, answer: Answer | "unsent"): void {
     if (call.outcome !== undefined) return;

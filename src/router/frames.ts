@@ -66,8 +66,8 @@ export interface MessageTarget {
   /** Below 2^47. */
   readonly handle: number;
   /**
-   * True if the caller has no other message to this connection in flight. To keep messages in order, an owner
-   * that has refused one message (`RUN.held`) also refuses later ones until it sees this flag.
+   * True if the sending node has no other message to this connection in flight. To keep messages in order, a
+   * receiving node that has refused one message (`RUN.held`) also refuses later ones until it sees this flag.
    */
   readonly starts: boolean;
 }

@@ -46,8 +46,8 @@ export class LocalDelivery implements Carrier {
   readonly #holds = new Map<number, Hold>();
   #sweepSize = SWEEP_SIZE_MIN;
   /**
-   * For each slow connection, by its handle: the callback that resumes sending this node's own messages to
-   * that connection.
+   * Callbacks that resume sending this node's own messages to a slow connection. Keyed by the connection's
+   * handle.
    */
   readonly #waitingFlows = new Map<number, () => void>();
 

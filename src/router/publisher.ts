@@ -107,8 +107,8 @@ export class Publisher implements LinkService {
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
   /**
-   * Publications wait in a queue while the memory budget for clients is used up. This promise resolves when
-   * that queue's last publication has been handled. Undefined if the queue is empty.
+   * Resolves when the last queued publication has been handled. Undefined if none is queued. Publications are
+   * queued while the memory budget for clients is used up.
    */
   #passing: Promise<Published> | undefined;
   /** Limits the bytes of the publications that are queued behind `#passing`. */
@@ -363,8 +363,8 @@ class Tally {
   unknown = 0;
   readonly done = (outcome: SendOutcome): void => {
     if (outcome !== "delivered") this.accepted--;
-    // After `backpressure`, the client has missed the message although it is still connected. Report this
-    // loss by counting the node as `unknown`.
+    // `backpressure` means that a connected client has missed the message. To show the publisher that
+    // delivery was incomplete, this node adds itself to the result's count of `unknown` nodes.
     if (outcome === "backpressure") this.unknown = 1;
   };
 }

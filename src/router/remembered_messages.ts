@@ -11,8 +11,8 @@ export interface Attempt {
   /** Reports the message's outcome to its sender. */
   readonly done: (answer: Answer) => void;
   /**
-   * Tells a retry to send the message itself, because the earlier attempt that it was waiting for has timed
-   * out. Called instead of `done`.
+   * Called instead of `done` if this attempt was waiting for an earlier attempt that has now timed out. This
+   * attempt must then send the message again.
    */
   readonly sendAgain: () => void;
 }
@@ -41,13 +41,14 @@ export class RememberedMessages {
   }
 
   /**
-   * Checks whether a message is a duplicate. Must be called before the message is sent.
+   * Checks whether a message is a duplicate, which means that an earlier copy has arrived or is in flight.
+   * Must be called before the message is sent.
    *
    * For a new message, returns a function. The caller must send the message and pass the outcome to that
    * function.
    *
-   * For a duplicate of a message that has arrived or is in flight, returns undefined. The caller must send
-   * nothing. This class then calls `attempt.done` or `attempt.sendAgain`.
+   * For a duplicate, returns undefined, and the caller must not send the message. This class calls
+   * `attempt.done` or `attempt.sendAgain`, either at once or later.
    */
   begin(handle: number, messageId: string, attempt: Attempt): ((answer: Answer) => void) | undefined {
     const key = `${handle} ${messageId}`;

@@ -209,8 +209,8 @@ export class ClusterRouter implements LinkService {
     let denied: number | undefined;
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
-      // `denied` is the stamp of the last route tried, whose node answered that the connection is gone.
-      // Retrying that stale route could loop forever.
+      // When a node answers that the connection is gone, `denied` records the timestamp of that route.
+      // Retrying the same route could loop forever.
       if (route === undefined || route.stamp === denied) return false;
       const { nodeId, handle } = route;
       if (route.local) return this.#local.close(handle, code, reason);

@@ -66,8 +66,8 @@ export function acceptor(
     { url, remote, offer }: ReadHandshake,
     identity: Identity | null,
   ): void => {
-    // On Deno and Bun, the socket does not show which subprotocol the application accepted. In that case,
-    // assumes the first subprotocol that the client offered.
+    // On Deno and Bun, the socket does not show which subprotocol the application accepted, so fall back to
+    // the first subprotocol that the client offered.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
     const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk };
     const wished = new URL(url).searchParams.get("id");

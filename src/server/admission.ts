@@ -26,8 +26,8 @@ export interface OwnPages {
   /** Whether pages served from loopback hosts such as `localhost` may connect. */
   readonly loopbackAllowed: boolean;
   /**
-   * Whether a page on any host may connect if its origin matches the `Host` header. If false, the host must
-   * also be a loopback name, because attackers can make their own domain resolve to 127.0.0.1 (DNS
+   * Whether a page may connect whenever its origin matches the `Host` header. If false, such a match counts
+   * only for loopback names, because attackers can make their own domain resolve to 127.0.0.1 (DNS
    * rebinding).
    */
   readonly anyHostAllowed: boolean;

@@ -188,9 +188,9 @@ export class ClientChannels {
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
    * identity adds, and ends subscriptions that are no longer allowed.
    *
-   * If `authorize` throws or times out, closes the connection, so that the SDK reconnects and subscribes
-   * again. Ending just that subscription would be permanent, because the SDK does not resubscribe after a
-   * removal.
+   * If `authorize` throws or times out for a channel, this method closes the connection, so that the SDK
+   * reconnects and subscribes again. If it only removed the client from that channel, the SDK would never
+   * resubscribe.
    */
   async renewed(identity: Identity): Promise<void> {
     const earlier = [...this.#subscribed];

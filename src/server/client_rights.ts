@@ -87,9 +87,9 @@ export class ClientRights {
         if (this.#revocations === revocations) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
-        // Retries only if `authorize` refused and the client has renewed its credentials in the meantime. An
-        // exception or a timeout of `authorize` is never retried. Otherwise, while `authorize` hangs, a
-        // client could stay subscribed by renewing its credentials repeatedly.
+        // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
+        // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
+        // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
       }
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without

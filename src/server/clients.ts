@@ -366,9 +366,9 @@ class Client implements ConnectionSink {
   }
 
   /**
-   * Counts a message from an SDK client and checks its length. If the message is too long, closes the socket
-   * and returns false. The socket cannot do this check, because its limit includes room for the SDK's
-   * framing.
+   * Increments `messagesIn` and checks the length of an SDK client's message. If the message is too long,
+   * closes the socket and returns false. The socket's own size limit is too high for this check, because that
+   * limit includes room for the SDK's framing.
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
@@ -473,8 +473,8 @@ function asError(thrown: unknown): FlotillaError {
 }
 
 /**
- * Returns `url` if it has a query parameter other than `id`, and undefined otherwise. Redirects must repeat
- * these parameters, so the caller has to keep the URL.
+ * Returns `url` if it has query parameters that must be copied into a redirect URL, and undefined otherwise.
+ * All parameters except `id` must be copied.
  */
 function urlToRepeat(url: string): string | undefined {
   return [...new URL(url).searchParams.keys()].some((name) => name !== "id") ? url : undefined;

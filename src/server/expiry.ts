@@ -13,15 +13,17 @@ import type { Identity, Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The minimum interval between two requests for new credentials, in ms. If the next request would be due
- * sooner, the server stops asking.
+ * The minimum interval between two requests for new credentials, in ms. The interval halves as the expiry
+ * approaches. Once it falls below this value, the server sends no more requests and waits for the expiry.
  */
 const RENEW_MS_MIN = 20;
 /**
- * The maximum number of unanswered renewal requests that the server remembers. A client may send new
- * credentials once per remembered request. Each renewal restarts the `authorize` checks. Without this limit,
- * a client could let requests pile up, and then renew again and again to delay a check that would refuse it.
- * The server normally sends about 12 requests in the last minute before the credentials expire.
+ * The maximum number of renewals that a client can save up. Each time the server asks for new credentials,
+ * the client may renew once. The server normally asks about 12 times in the last minute before the
+ * credentials expire.
+ *
+ * Each renewal restarts the `authorize` checks. Without this limit, a client could save up many renewals and
+ * use them to keep postponing a refusal.
  */
 const UNANSWERED_MAX = 16;
 

@@ -53,8 +53,8 @@ export function countAttachment(cluster: ServedCluster, change: 1 | -1): void {
 
 /**
  * Middleware for apps that run on `Deno.serve` or `Bun.serve`. It gives each request a `RequestContext` and
- * applies the limits, as `listen()` does. It skips requests on other servers, and requests that already have
- * a `RequestContext`.
+ * applies the connection limits, as `listen()` does. It does nothing if the app runs on any other HTTP
+ * server, or if the request already has a `RequestContext`.
  */
 export function hosting(
   cluster: ServedCluster,

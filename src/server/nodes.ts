@@ -29,8 +29,8 @@ const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
  */
 const ROUTED_STRANGERS = { burst: EXPLANATIONS.burst, perSecond: 1 };
 /**
- * The message size limit on the socket of a refused peer, in bytes. The peer may keep sending messages until
- * it receives the close frame.
+ * The maximum size of a message from a refused peer, in bytes. The socket needs a limit although it is being
+ * closed, because the peer may keep sending until it receives the close frame.
  */
 const UNREAD_BYTES_MAX = 65_536;
 
@@ -57,12 +57,12 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
       const end = {
         address,
         private: remote.loopback || context?.usesTls === true,
-        // Checks the address itself. `remote.loopback` is false for every address in `trustProxy`, even a
-        // loopback address, so it could miss a node on this machine.
+        // `remote.loopback` could miss a node on this machine: that flag is false for every address in
+        // `trustProxy`, even a loopback address.
         sameHost: isLoopback(remote.address),
       };
-      // The transport's packet limit may be too low for a node's first message (`hello`). So the socket's
-      // limit is never below `PACKET_BYTES_MAX`.
+      // The socket accepts messages of `PACKET_BYTES_MAX` bytes even if the transport has a lower packet
+      // limit, because a node's first message (`hello`) may exceed that lower limit.
       const messageBytesMax = Math.max(acceptor.packetBytesMax, PACKET_BYTES_MAX);
       return upgrade(c, (socket) => acceptor.accept(socket, end), {
         messageBytesMax,

@@ -1,6 +1,9 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 
-/** How many times a client may leave a channel within `PERIOD_MS` before its next subscription is delayed. */
+/**
+ * If a client leaves one channel this many times within `PERIOD_MS`, the client must wait before it
+ * subscribes again.
+ */
 const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
 

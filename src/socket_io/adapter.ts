@@ -45,8 +45,8 @@ export type Message =
   /** The receiver answers with a `ServerAnswer`. */
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
-   * The receiver answers with the number of clients that got the event. Later, it sends the clients'
-   * acknowledgements back as node-to-node requests. The field `acks` holds the name for those requests.
+   * The receiver answers with the number of clients that got the event. Later, the receiver sends the
+   * clients' acknowledgements back by calling `requestNode()` with the topic in `acks`.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
   /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */

@@ -26,9 +26,9 @@ const BUSY_BATCH_MS = 1;
  */
 const DELIVERY_MS = 60_000;
 /**
- * The maximum total size of unanswered messages to other nodes, in bytes. It bounds the messages that pile up
- * while a starting node waits for its peers. Once the peers are connected, the cluster's smaller per-node
- * limit (`waitingBytesMax`) is reached first.
+ * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
+ * at startup, when messages pile up until the peers connect. After that, messages first reach the cluster's
+ * lower limit for each peer (`waitingBytesMax`).
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 

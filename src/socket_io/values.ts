@@ -73,8 +73,8 @@ function detach(value: unknown, depth: number, key: Key, attachments: Attachment
   const copy = Array.isArray(plain)
     ? plain.map((each, index) => detachAt(index, each))
     : Object.fromEntries(Object.entries(plain).map(([inner, each]) => [inner, detachAt(inner, each)]));
-  // Removes this object's step if the object contains no binary value: `decodeValue()` need not visit the
-  // object.
+  // If the object contains no binary value, `decodeValue()` need not visit it, so the `Step` that was pushed
+  // above is removed.
   if (steps.length === stepCount) steps.pop();
   return copy;
 }

@@ -148,8 +148,8 @@ export const TOTAL_BYTES_MAX: number = 2 ** 48 - 1;
 /** The maximum size of a stream's JSON-encoded metadata, in bytes. */
 export const METADATA_BYTES_MAX = 16_384;
 /**
- * The maximum number of recipients of one node-to-node stream (a "leg"). If a node owns more recipients than
- * this, the sender opens several legs to that node.
+ * The maximum number of recipients of one node-to-node stream (a "leg"). If more recipients are connected to
+ * one node, the sender opens several legs to that node.
  */
 export const STREAM_TARGETS_MAX = 65_536;
 /** Longer reasons are truncated to this many bytes before they are sent. */

@@ -6,9 +6,9 @@ import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contra
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
 const FILL_MS = 10;
 /**
- * The longest single wait for a partial chunk to fill up, in milliseconds. While the previous chunk is
- * unread, the wait is repeated and doubles each time. After the longest wait, the partial chunk is sent
- * anyway.
+ * The maximum delay, in milliseconds, of the timer that sends a partial chunk. If the timer fires while the
+ * previous chunk is unread, it restarts with twice the delay. When it fires after this maximum delay, it
+ * sends the chunk regardless.
  */
 const WAIT_MS_MAX = 640;
 

@@ -64,7 +64,7 @@ export class Receiver implements TargetHost {
   #creditedChunks = 0;
   #creditTimer: Timer | undefined;
   /**
-   * How many bytes the slowest target had consumed when `#slowest()` last searched for it. Every active
+   * The number of bytes that the slowest target had consumed, as last computed by `#slowest()`. Every active
    * target has consumed at least this many.
    */
   #leastBytes = 0;
@@ -170,8 +170,8 @@ export class Receiver implements TargetHost {
    * Ends the stream early. Called when the sending node gives up, or when the session with that node ends.
    */
   abort(abortion: Abortion): void {
-    // Sends the pending credit now, so that the stream's result is up to date. For a stream that this node
-    // sends, the result takes its byte count from the last credit.
+    // Send the pending credit before aborting. If the sender is on this node, it copies the byte count of the
+    // last credit into the stream's result.
     if (this.#creditTimer !== undefined) this.#credit();
     for (const target of this.#targets) if (!target.ended) target.abort(abortion);
   }
@@ -350,8 +350,8 @@ export class Receiver implements TargetHost {
     const inFlight = weightOf(this.#bytes - this.#creditedBytes, this.#chunks - this.#creditedChunks);
     if (inFlight * 2 > this.#windowBytes) this.#grow();
     this.#creditedBytes = slowest.bytes;
-    // The chunk count in a credit must never decrease. But `slowest` may be a different target than last
-    // time, and two SDK clients may report different chunk counts for the same bytes.
+    // The chunk count in a credit must never decrease, but `slowest.chunks` can: `slowest` may be a different
+    // client than last time, and two SDK clients may report different chunk counts for the same bytes.
     this.#creditedChunks = Math.max(this.#creditedChunks, slowest.chunks);
     this.#upstream.credit({
       stream: this.#number,

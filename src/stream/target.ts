@@ -235,12 +235,13 @@ export class FramedTarget extends Target {
   }
 
   /**
-   * Returns a measure of the client's progress, or undefined if the stream is not waiting for the client.
-   * When all queued frames have been sent, the measure is how much the client's application has read.
+   * Returns a number that changes when the client makes progress, or undefined if the stream is not waiting
+   * for the client. While frames are queued, data leaving the outbox counts as progress. Once the queue is
+   * empty, only reads by the client's application count.
    */
   override mark(): number | undefined {
     if (!this.feed.idle) return super.mark();
-    // Adds bytes and chunks, so that the mark advances when either number grows.
+    // The sum mixes units on purpose: it only has to grow when either count grows.
     const taken = this.bytes + this.chunks;
     const isWaiting = taken < this.sentBytes + this.#sentChunks || this.ending !== undefined;
     return isWaiting ? taken : undefined;
@@ -298,8 +299,7 @@ export class FramedTarget extends Target {
   protected override tellAborted({ code, reason }: Abortion): void {
     this.feed.items.clear();
     const frame = encodeAbort(this.#stream, code, reason);
-    // Puts the `abort` frame into a new queue. In `this.feed`, `over()` could discard the frame before it is
-    // sent.
+    // The `abort` frame gets its own queue, because `over()` may clear `this.feed` before the frame is sent.
     this.outlet.push(new Feed(), { data: frame, bytes: frame.byteLength, message: false, done: () => {} });
   }
 

@@ -128,7 +128,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node answers a flood of members() calls one per turn of the event loop, until the client disconnects", async () => {
+  test("a node answers only one of a client's members() calls per turn of the event loop, and stops when the client disconnects", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

@@ -415,7 +415,7 @@ describe("members", () => {
     expect([...new Set(lists.map(({ length }) => length))]).toEqual([100]);
   });
 
-  test("a client's member list does not wait for all the lists that clients of another channel have asked for", async () => {
+  test("a burst of member list requests for one channel does not starve a request for another channel", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const ids = Array.from({ length: 100 }, (_, index) => `member-${index}`);
@@ -460,12 +460,12 @@ describe("members", () => {
     const first = Promise.all(rooms.map(count));
     const second = count("news-149");
     expect([...new Set(await sim.settle(first))]).toEqual([100, "backpressure"]);
-    // `second` waited for an earlier query about the same channel. That query failed, but `second` must
-    // succeed.
+    // The call behind `second` waited for an earlier query about the same channel. The failure of that query
+    // must not make `second` fail too.
     expect(await sim.settle(second)).toBe(100);
   });
 
-  test("the list of channels rejects with `backpressure` instead of undercounting if a node is overloaded", async () => {
+  test("channels.list() rejects with `backpressure` if a node is overloaded, instead of reporting too few members", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     b.connect("bob");
@@ -477,7 +477,7 @@ describe("members", () => {
     expect([...new Set(counts)]).toEqual([1, "backpressure"]);
   });
 
-  test("a shutdown rejects pending lists of members and channels instead of undercounting", async () => {
+  test("on shutdown, pending members() and list() calls reject instead of returning incomplete results", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     b.connect("bob");
@@ -536,7 +536,7 @@ describe("members", () => {
     expect(events).toEqual(["join ann", "leave ann"]);
   });
 
-  test("during leaveDelayMs, members() lists a user's lost connection, not one that was removed earlier", async () => {
+  test("during leaveDelayMs, members() lists a disconnected user with the connection that left the channel last", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -568,7 +568,7 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
-  test("a user's 5 s to reconnect are not cut short when a node with another of the user's connections goes down", async () => {
+  test("if a user loses one connection in a node failure and another later, leaveDelayMs counts from the later loss", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
     const left: unknown[] = [];
@@ -676,12 +676,12 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
-    // A node that tracks joins and leaves would list `eve` for `leaveDelayMs`. So an empty list shows that
-    // the tracking has stopped.
+    // `eve` has disconnected. If the node were still tracking joins and leaves, it would keep listing her
+    // until `leaveDelayMs` has passed.
     expect(await room.members()).toEqual([]);
   });
 
-  test("with leaveDelayMs 0, `leave` follows `join` even if an earlier `join` listener unregisters the connection", async () => {
+  test("listeners get `join` before `leave`, even if the first `join` listener unregisters the connection", async () => {
     await using it = await world({ channels: { "room:*": { presence: true, leaveDelayMs: 0 } } });
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -749,7 +749,7 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
-  test("if a crashed node restarts before it times out, leaveDelayMs counts from the crash for its old members only", async () => {
+  test("after a node's crash and quick restart, leaveDelayMs counts from the crash only for connections lost in the crash", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
     const left: string[] = [];
@@ -986,7 +986,7 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - second).toBeLessThan(10);
   });
 
-  test("the queue for a suspect node counts the memory of empty publications", async () => {
+  test("empty publications count towards the memory limit of the queue for a suspect node", async () => {
     await using it = await world({ peerTimeoutMs: 20_000 });
     const { sim, a, c } = it;
     const room = a.cluster.channel("news");
@@ -1024,7 +1024,7 @@ describe("a node that does not answer", () => {
     expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
   });
 
-  test("when a node restarts, SDK clients are warned of missed publications only if that node had been unreachable", async () => {
+  test("a node's restart triggers a warning of missed publications for SDK clients only if the node was unreachable before the restart", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const alice = a.connectSdk("alice");
@@ -1043,7 +1043,7 @@ describe("a node that does not answer", () => {
     }
   });
 
-  test("SDK clients are warned of missed publications if an unreachable node restarts before it times out", async () => {
+  test("SDK clients are warned of missed publications if an unreachable node restarts within peerTimeoutMs", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const alice = a.connectSdk("alice");

@@ -215,7 +215,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("in a newly connected client, a reply to subscribe() does not overtake an earlier removal from the channel", async () => {
+  test("a client that has just connected handles a removal from a channel before a later reply to subscribe()", async () => {
     decide = () => true;
     // The client holds back its first events until this clock advances.
     const clock = new SimClock();

@@ -155,7 +155,7 @@ describe("a client", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a node answers all concurrent requests of a client, even if they overflow the cache of `authorize` results", async () => {
+  test("a node answers all concurrent requests of a client, even if the cache of `authorize` results overflows", async () => {
     const asked: string[] = [];
     await using it = await world(async ({ name }) => {
       asked.push(name);
@@ -252,7 +252,7 @@ describe("new credentials", () => {
     expect(await it.members("secret")).toEqual([]);
   });
 
-  test("a client at its channel limit joins a channel that new credentials grant, if the credentials also revoke a channel", async () => {
+  test("renewed credentials can replace one channel with another even if the client is at its channel limit", async () => {
     await using it = await world(({ identity, name }) => identity.channels === undefined || name !== "0");
     await it.sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
@@ -261,7 +261,7 @@ describe("new credentials", () => {
     expect(await it.members("new")).toEqual(["alice"]);
   });
 
-  test("a client cannot postpone the expiry of its connection with the credentials of a different user", async () => {
+  test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
     const renewed: Identity[] = [];
@@ -290,7 +290,7 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
-  test("a client cannot keep a forbidden subscription by renewing its credentials faster than authorize answers", async () => {
+  test("a client cannot keep a forbidden subscription by always renewing its credentials before authorize() has answered", async () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -335,7 +335,7 @@ describe("new credentials", () => {
     expect(it.sink.closedWith?.code).toBe(4001);
   });
 
-  test("renewed credentials are not overwritten when authenticate accepts an older renewal late", async () => {
+  test("a late result of authenticate for older credentials does not overwrite newer credentials", async () => {
     await using it = await world(() => false);
     const old = Promise.withResolvers<Identity>();
     const answers = [old.promise];
@@ -410,7 +410,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("a client is removed from a channel when authorize denies it presence, even if the client's previous credentials allowed that channel", async () => {
+  test("a client is removed from a channel if its renewed credentials no longer list the channel and authorize refuses the `presence` action", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
@@ -420,7 +420,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("a client that subscribed first with presence and then without is removed from the channel when it loses the presence right", async () => {
+  test("losing the presence right removes a client from the channel, even after a second subscribe() without presence", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.channels.subscribe("room:1", true));
@@ -430,7 +430,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("repeatedly removing a client from one channel does not keep authorize from revoking its subscription to another", async () => {
+  test("authorize can revoke a subscription while the client is repeatedly being removed from a different channel", async () => {
     const answers = [true];
     await using it = await world(() => answers.shift() ?? sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));

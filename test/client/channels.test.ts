@@ -68,7 +68,7 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
-  test("subscribe() waits long enough to receive the node's error when authorize() times out after 10 seconds", async () => {
+  test("subscribe() does not time out before the node can report that authorize() has exceeded its 10-second limit", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     const client = await node.connect({ clock });
@@ -133,7 +133,7 @@ test("adding a `join` listener to a subscribed channel does not emit `subscribed
   client.close();
 });
 
-test("a client unsubscribes when subscribe() fails while a second subscribe request is in flight", async () => {
+test("a failed subscribe() sends an unsubscribe request to undo a second subscribe request that is in flight", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const subscribed = codeOf(room.subscribe());
@@ -187,7 +187,7 @@ test("a publication that is neither text nor a Uint8Array is refused", async () 
   expect([await Promise.all(codes), socket.frames]).toEqual([["invalid-option", "invalid-option"], []]);
 });
 
-test("a channel whose subscription is pending does not emit `subscribed` when the node reports that the client missed publications", async () => {
+test("a `missed` frame causes no `subscribed` event while the subscription is still pending", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   let count = 0;

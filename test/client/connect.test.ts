@@ -204,7 +204,7 @@ describe("query", () => {
     client.close();
   });
 
-  test("a client that gets its credentials from a `query` function keeps reconnecting after the node has rejected them", async () => {
+  test("a client with a `query` function keeps reconnecting after the node has rejected the client's credentials", async () => {
     const node = new FakeNode((socket) => {
       if (node.sockets.length !== 2) return welcome(socket);
       socket.open();

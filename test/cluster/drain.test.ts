@@ -124,7 +124,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("shutdown reduces its batch size when clients are slow to reconnect to other nodes", async () => {
+  test("a node that shuts down redirects smaller batches of clients when the clients are slow to reconnect", async () => {
     const { sim, crowd, nodes: [a] } = await three(64, () => 3_000);
     for (let index = 0; index < 2_500; index++) crowd.connect(a, `client-${index}`);
     const { batches, moved } = await leave(sim, a);
@@ -504,8 +504,8 @@ describe("streams to clients of a leaving node", () => {
     const slow = crowd.connect(a, "slow");
     slow.bytesPerMs = 100;
     const deaf = a.connectSdk("deaf");
-    // Shutdown redirects clients in batches, and continues once 90% of a batch have moved. These 20 clients
-    // are over 90% of the batch, so shutdown does not wait for `deaf`, which ignores the redirect.
+    // `deaf` ignores redirects, and must not hold up the shutdown. Shutdown waits only until 90% of a batch
+    // of redirected clients have moved, so the test adds 20 clients that move at once.
     for (let index = 0; index < 20; index++) crowd.connect(a, `quick-${index}`);
     await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("slow") === "a", 5_000);
     const readable = new ReadableStream({

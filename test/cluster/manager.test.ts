@@ -222,7 +222,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("when an SDK client's queue is full, a short reply is delayed and a long reply is replaced with an error", async () => {
+  test("a reply waits for room in an SDK client's full queue, but a long reply is replaced with `too-large`", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000 });
     const sdk = node.connectSdk("alice", 0);

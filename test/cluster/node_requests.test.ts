@@ -58,7 +58,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("the caller of requestNodes() may overwrite its buffer at once, even if its node has only just started", async () => {
+  test("a buffer may be overwritten right after it is passed to requestNodes(), even on a node that has just started", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b, c]) cluster.onNodeRequest("echo", (data) => data);
     const d = await sim.node("d");
@@ -242,7 +242,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("broadcasts that wait for their node to finish joining arrive in order, even if only one of them has timeoutMs", async () => {
+  test("broadcasts from a node that is still joining arrive in order, even if only one of them has timeoutMs", async () => {
     const { sim, a, cluster } = await joining();
     const sink = a.connect("alice");
     await sim.settle(Promise.all([cluster.broadcast("1", { timeoutMs: 6_000 }), cluster.broadcast("2")]));

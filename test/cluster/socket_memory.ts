@@ -21,7 +21,7 @@ const MESSAGES = 100;
 const fixture = await AdapterFixture.start();
 const fast = await fixture.standard("/");
 
-/** Connects a client that never reads to the library's own server. Returns the server-side socket. */
+/** Connects a client to Flotilla's own server. The client never reads. Returns the server-side socket. */
 async function stalled(): Promise<Socket> {
   const { client, served } = await fixture.raw("/");
   client.pause();

@@ -79,7 +79,7 @@ describe("an outbox", () => {
     expect(fixture.counters.queuedBytes).toBe(0);
   });
 
-  test("send() itself calls the `whenWritable` listeners if the queue is at most half full afterwards", async () => {
+  test("if the queue drains during send(), the `whenWritable` listeners are called before send() returns", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "wait" });
     await fixture.sendInTurns("x".repeat(700));
     let told = 0;

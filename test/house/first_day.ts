@@ -33,8 +33,8 @@ import { until as poll, within } from "../support/until.ts";
 import { answer, WORDS } from "../support/words.ts";
 
 /**
- * Time limit of `until()`. It is below the default `heartbeatTimeoutMs` (25 s), so the heartbeat check fails
- * if the SDK ignores a shorter setting.
+ * Time limit of `until()`. It must be below the default `heartbeatTimeoutMs` (25 s). Otherwise, the test of
+ * that option would pass even if the SDK always used the default.
  */
 const PATIENCE_MS = 15_000;
 const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> =>

@@ -46,9 +46,9 @@ async function resultsOf(testFile: string, names: readonly string[]): Promise<Re
 }
 
 describe("when all guards are present", () => {
-  // A control: the tests must pass in the unmodified copy of the sources. One test is enough for `npm test`,
-  // which runs them all on the original sources anyway. A broken copy cannot fake a detection below: a test
-  // file that does not load has the result "not run" rather than "fail".
+  // The guards' tests must pass in the copy of the sources before any guard is removed. `npm test` tries only
+  // one of these tests here, because it also runs them all on the original sources. If the copy does not
+  // load, the checks below cannot pass by accident: they expect "fail", but would get "not run".
   const controls = full ? GUARDS : GUARDS.slice(0, 1);
   for (const [testFile, guards] of Map.groupBy(controls, ({ testFile }) => testFile)) {
     test(`the tests in ${testFile} pass`, async () => {

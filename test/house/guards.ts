@@ -122,8 +122,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (times >= this.#timesMax || isFull) return false;",
     instead: "if (times === Infinity && isFull) return false;",
     testFile: "test/transports/brokers/transport.test.ts",
-    testName:
-      "a broker transport rate-limits its answers when an attacker replays a request for its introduction",
+    testName: "a broker transport rate-limits its answers when an attacker replays a discovery request",
   },
   {
     harm: "a client's unhandled messages accumulate without limit",
@@ -246,7 +245,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "return undefined;",
     testFile: "test/server/clients.test.ts",
     testName:
-      "when many peers with a wrong secret connect at once, the server tells only a few why they are refused",
+      "when many peers connect at once with a wrong secret, only a few of them get the reason for the refusal",
   },
   {
     harm: "strangers who connect all the time keep the server so busy that no node can join",
@@ -318,7 +317,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "< Infinity",
     testFile: "test/channel/rights.test.ts",
     testName:
-      "a client cannot keep a forbidden subscription by renewing its credentials faster than authorize answers",
+      "a client cannot keep a forbidden subscription by always renewing its credentials before authorize() has answered",
   },
   {
     harm: "a client with short-lived credentials stays in a forbidden channel while authorize is slow",
@@ -345,7 +344,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "this.#members(textOf(data))",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a node answers a flood of members() calls one per turn of the event loop, until the client disconnects",
+      "a node answers only one of a client's members() calls per turn of the event loop, and stops when the client disconnects",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",

@@ -71,8 +71,8 @@ describe("packages", () => {
     const source = filesUnder(["mod.ts", "src", "transports"], [".ts"]).map(textOf).join("");
     const tried = [...source.matchAll(/try \{(.*?)\} catch/gs)].join("");
     const importsIn = (text: string, name: string): number => text.split(`await import("${name}`).length - 1;
-    // socket.io-adapter needs no `try`. Only applications that use Socket.IO bundle this import, and
-    // Socket.IO depends on the package.
+    // socket.io-adapter needs no `try`, because it is never missing when webpack looks for it. Only
+    // applications that use Socket.IO import it, and installing Socket.IO installs it too.
     const alwaysThere = ["socket.io-adapter"];
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {

@@ -85,7 +85,7 @@ describe("wrapWebSocket", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("a wrapped WebSocket replaces a close code that the runtime rejects with 4000, and truncates the close reason to 123 bytes", () => {
+  test("a wrapped WebSocket falls back to close code 4000 if the runtime rejects the given code, and truncates the close reason to 123 bytes", () => {
     const client = wrapped();
     client.socket.close(1001, "ö".repeat(100));
     expect(client.ws.closes).toEqual([`4000 ${"ö".repeat(61)}`]);

@@ -5,7 +5,7 @@ import { PACKET } from "../../src/link/packet.ts";
 import { QueueLimit } from "../../src/link/queue_limit.ts";
 import { numbered, numberOf, SimLinks, TEST_PORT } from "../support/sim_links.ts";
 
-test("the limit on bytes in flight stays unchanged when a small packet has a round-trip time of 0 ms", () => {
+test("a measured round-trip time of 0 ms does not make the limit on bytes in flight infinite", () => {
   const limit = new QueueLimit();
   const { bytes } = limit;
   limit.sample(100, 0);

@@ -94,7 +94,7 @@ describe("after a crash that loses everything that was not synced", () => {
     { type: "conf-change", term: 4, index: 2, change: LEAVE_JOINT },
   ];
 
-  test("after a crash, a member applies all but the last of the configuration changes in its log (thesis, 4.1)", () => {
+  test("after a crash, a member applies every configuration change in its log except the last one (thesis, 4.1)", () => {
     const member = new Member(3, [1, 2, 3], { log: REMOVES_2_AND_3, term: 4 });
     member.settle();
     expect(member.raw.status()).toMatchObject({ commit: 1, applied: 1 });

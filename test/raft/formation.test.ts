@@ -95,7 +95,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     );
   });
 
-  test("a node does not re-form its cluster if the other nodes have already rejoined the cluster under new raftIds", () => {
+  test("a node does not re-form the cluster if its peers are still in that cluster, but under new raftIds", () => {
     const nodes = { 1: "a", 2: "b", 3: "c" };
     const peers = { a: identity(4, OURS), b: identity(5, OURS) };
     const own = identity(3, OURS);
@@ -121,7 +121,7 @@ describe("re-forming a cluster that lost its quorum", () => {
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers: {} })))).toBe("run");
     });
 
-    test("a node does not re-form its cluster without a member that joined while the node was down", () => {
+    test("before re-forming its cluster, a restarted node waits for a member that joined during the downtime", () => {
       const peers = { a: identity(4, null) };
       const alone = judgeMember(scene({ ...rest, own: own(3), peers }));
       expect(alone.kind === "wait" && alone.reason).toContain(

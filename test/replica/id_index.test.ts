@@ -48,8 +48,8 @@ describe("id index", () => {
       "s0ii4h",
     ], ["il1vf9", "qwvtwv"]];
     const ids = parts.reduce((starts, ends) => starts.flatMap((start) => ends.map((end) => start + end)));
-    // Each read of `ids` is a hash collision, because the index compares two ids only if their hashes are
-    // equal.
+    // The index reads `ids` only to compare two ids that have the same hash. Counting the reads therefore
+    // counts the hash collisions.
     let collisions = 0;
     const watched = new Proxy(ids, {
       get(target, slot) {

@@ -74,7 +74,7 @@ describe("messages to a moving client", () => {
     expect(sink.received).toEqual(["2"]);
   });
 
-  test("messages that miss a client on its old node reach it on its new node, once and in order", async () => {
+  test("messages that are in flight when a client moves are delivered on the client's new node, once and in order", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");

@@ -500,7 +500,7 @@ describe("GET <channelName>", () => {
     expect((await connect(await served(), "/cluster")).status).toBe(101);
   });
 
-  test("when many peers with a wrong secret connect at once, the server tells only a few why they are refused", async () => {
+  test("when many peers connect at once with a wrong secret, only a few of them get the reason for the refusal", async () => {
     let accepted = 0;
     cluster.acceptor = {
       ...ACCEPTS_ALL,

@@ -310,8 +310,8 @@ describe("unfinished messages", () => {
         frames += meter.read(bytes.subarray(at, at + step));
         unfinished.push(meter.unfinishedBytes > 0);
       }
-      // How many `read()` calls it takes to reach the end of the message. Only the second ping follows the
-      // message.
+      // How many `read()` calls it takes to reach the end of the message. The message ends before the ping
+      // frame at the end of `bytes`.
       const end = Math.ceil((bytes.length - ping.length) / step);
       expect([step, frames, unfinished.lastIndexOf(true) + 2]).toEqual([step, 5, step === 400 ? 1 : end]);
     }

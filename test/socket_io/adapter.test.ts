@@ -308,7 +308,7 @@ describe("events for other servers", () => {
     expect(await a.io.of("/room-7").serverSideEmitWithAck("end")).toEqual(["ended"]);
   });
 
-  test("a server's acknowledgement that cannot be encoded is dropped without an exception in that server", async () => {
+  test("if a server acknowledges an event with a value that cannot be encoded, the callback drops the value without throwing", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
     b.io.on("asked", (callback: () => void) => callback());

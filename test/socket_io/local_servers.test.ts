@@ -23,7 +23,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   return { cluster, batches };
 }
 
-test("messages of the same turn share one request, so that a burst does not exceed a node's limit of 10,000 concurrent requests", async () => {
+test("messages that are sent in the same turn of the event loop are batched into one request", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
   const id = servers.join({ namespace: "/", receive: () => undefined });

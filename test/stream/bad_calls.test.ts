@@ -148,7 +148,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("the result of an aborted stream with delivery `message` counts bytes that reached the node but not the client", async () => {
+  test("an aborted stream with delivery `message` reports the bytes that the node has buffered, although the client received nothing", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();

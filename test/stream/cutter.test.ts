@@ -198,7 +198,7 @@ describe("chunker()", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("chunker() accepts neither an invalid chunkSize nor invalid data", async () => {
+  test("chunker() rejects an invalid chunkSize and invalid data", async () => {
     expect(codeThrown(() => chunker(0))).toBe("invalid-option");
     const failed = await through([{}], chunker()).catch((thrown: FlotillaError) => thrown.code);
     expect(failed).toBe("malformed");

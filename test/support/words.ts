@@ -4,7 +4,7 @@
  */
 import { until } from "./until.ts";
 
-/** How long `answer()` waits for the client to receive one word. */
+/** How long `answer()` waits for the client to receive each of `WORDS`. */
 const WORD_MS_MAX = 10_000;
 
 export const WORDS: string[] = "The sky is blue because air scatters blue light.".split(/(?<= )/);

@@ -36,8 +36,8 @@ export class BrokerPeers {
     if (this.#nodeIds.size <= PEERS_MAX) return;
     for (const [oldChannel, oldNodeId] of this.#nodeIds) {
       this.#nodeIds.delete(oldChannel);
-      // If the evicted channel's node has changed its secret, `#channels` already maps that node to a newer
-      // channel. That entry must stay.
+      // A node gets a new channel when it changes its secret. If `#channels` already maps `oldNodeId` to a
+      // new channel, that entry must stay.
       if (this.#channels.get(oldNodeId) === oldChannel) this.#channels.delete(oldNodeId);
       break;
     }

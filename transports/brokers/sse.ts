@@ -1,4 +1,6 @@
-/** Reads the server-sent events of Redis over HTTP. Supports only events with a single data line. */
+/**
+ * Parses the server-sent events from an HTTP gateway to Redis. Supports only events with a single data line.
+ */
 
 /** The maximum line length, in UTF-16 code units. Messages between nodes are shorter. */
 const LINE_LENGTH_MAX = 1_048_576;

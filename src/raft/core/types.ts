@@ -173,8 +173,8 @@ export interface VoteResponse extends Envelope {
   readonly type: "vote-response" | "pre-vote-response";
   readonly reject: boolean;
   /**
-   * The responder's commit index and the term of that entry. A responder that cannot become leader sets these
-   * fields when it refuses its vote. In all other responses, both are 0.
+   * The responder's commit index and the term of the entry at that index. Both are 0 unless the responder
+   * refuses the vote and is itself ineligible to become leader.
    */
   readonly commit: number;
   readonly commitTerm: number;

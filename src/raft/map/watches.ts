@@ -25,8 +25,8 @@ export class Watches {
   #hasNews = false;
   #stopped = false;
   /**
-   * The latest state whose changes were all reported to the listener. When this node leaves its cluster, it
-   * keeps this state and later compares it with the state of the cluster that it joins.
+   * The replicated state that the listener is up to date with. This field keeps its value when the node
+   * leaves a cluster, so that the old state can be compared with the state of the node's next cluster.
    */
   #state: ReplicatedState | undefined;
   /**

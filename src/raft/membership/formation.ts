@@ -41,8 +41,8 @@ export interface MemberScene extends Scene {
 
 export type Verdict =
   /**
-   * This node should wait. `refused` is true if the nodes are misconfigured, so that waiting alone will not
-   * help.
+   * This node should wait before it proposes a cluster. `refused` is true if the cause is a misconfiguration,
+   * which waiting will not fix.
    */
   | { readonly kind: "wait"; readonly reason: string; readonly refused: boolean }
   /** This node should propose a cluster of these members. */
@@ -124,18 +124,18 @@ export function judgeMember(scene: MemberScene): Verdict {
     id === nodeId ? own : id === undefined ? undefined : peers.get(id);
   const everybody = new Map([...peers, [nodeId, own] as const]);
   const here = new Map([...everybody.values()].map((identity) => [identity.raftId, identity]));
-  // A voter has lost its log if its node is back with a new raftId. But if that node is in a cluster and the
-  // local configuration lacks the new raftId, the local configuration may be out of date. The voter then does
-  // not count as lost.
+  // A voter counts as having lost its log if its node has come back with a new raftId. There is one
+  // exception: the node is already a cluster member, under a raftId that the local configuration does not
+  // list. This may only mean that the local configuration is out of date.
   const lost = named.filter(({ raftId, nodeId: id }) => {
     const identity = present(id);
     return identity !== undefined && !here.has(raftId) &&
       (identity.clusterId === null || scene.members.has(identity.raftId));
   });
   const possible = new Map(keepers.map((raftId) => [raftId, !lost.some((one) => one.raftId === raftId)]));
-  // The witness counts as lost if no voter can ever get its vote again. A voter cannot get that vote if it
-  // has lost its log or has announced `nodesToReform` above 0. A disconnected voter is assumed to be able to
-  // get the vote.
+  // The witness counts as lost if it can never again vote for any of the voters. A voter is ruled out if it
+  // has lost its log, or has announced that it cannot get the witness's vote (`nodesToReform` > 0). A
+  // disconnected voter is not ruled out.
   const isWitnessLost = keepers.every((id) =>
     possible.get(id) === false || (here.get(id)?.nodesToReform ?? 0) > 0
   );
@@ -229,8 +229,8 @@ export function endOf({ lastTerm, lastIndex }: Identity): LogEnd {
 }
 
 /**
- * Returns two nodes from different clusters, where neither cluster was re-formed from the other. Returns an
- * empty list if it finds no such pair.
+ * Returns two nodes that belong to unrelated clusters, or an empty list if it finds no such pair. Two
+ * different clusters are unrelated if neither was re-formed from the other.
  */
 function strangers(formed: readonly [string, Identity][]): [string, Identity][] {
   const [first] = formed;

@@ -76,8 +76,8 @@ export class Invitations {
     const member = this.#holder.active;
     if (member === undefined || member.hasLeader) return;
     const { raftId: own, voters } = member, { clusterId, lineage } = member.state;
-    // A learner sends no frames while a voter is connected. Otherwise hundreds of learners could each send
-    // the whole state to the same peer.
+    // If a voter is connected, learners let that voter send the `welcome` and `retire` frames. Otherwise,
+    // hundreds of learners could each send a `welcome` with the whole state to the same peer.
     const isVoterHere = voters.some((id) =>
       this.#context.peers.byRaftId(id)?.identity?.clusterId === clusterId
     );

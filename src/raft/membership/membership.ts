@@ -308,11 +308,11 @@ export class Membership implements MemberHolder {
       return;
     }
     if (own !== clusterId && !lineage.includes(own)) return;
-    // The `retire` frame may come from a deposed leader. This node ignores the frame if it is still a member
-    // after applying at least as many entries as that leader.
+    // The `retire` frame may come from a deposed leader. The frame is outdated if this node has applied at
+    // least as many entries as the sender and is still a member.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
-    // A removed node must restart before it joins again. A node that has seen no leader since it started
-    // assumes that it was removed before it started. It has therefore already restarted, and may join.
+    // A removed node must restart before it joins again. If this process has never seen a leader, assume that
+    // the removal happened before the process started, so no further restart is needed.
     this.#removed ||= this.#hadLeader && !again;
     this.#startOver(whyRetired(own, frame, this.#hadLeader));
   }

@@ -207,9 +207,10 @@ function nextChange(
 }
 
 /**
- * Returns the configuration steps that remove `leavers` from the cluster. If the connected voters would have
- * no majority after the removal, the steps demote the disconnected voters to learners. Witnesses stay only if
- * exactly two of the `dataVoters` remain voters.
+ * Returns the configuration steps that remove `leavers` from the cluster. The steps also:
+ * - demote the disconnected voters to learners, if the removal would leave the connected voters without a
+ *   majority;
+ * - remove the witnesses, unless exactly two of the `dataVoters` remain voters.
  */
 export function removalOf(
   leavers: readonly RaftId[],
@@ -240,8 +241,8 @@ function longestAway(estate: Estate): RaftId | undefined {
 }
 
 /**
- * Whether a member has been down for longer than `voterReplaceAfterMs`, or is connected but reports that it
- * takes no part in Raft.
+ * Whether a member counts as dead. A disconnected member is dead after `voterReplaceAfterMs`. A connected
+ * member is dead if its node reports that it takes no part in Raft.
  */
 function isDead({ records, present, awayMs, voterReplaceAfterMs }: Estate, raftId: RaftId): boolean {
   const nodeId = records.get(raftId)?.nodeId ?? "";

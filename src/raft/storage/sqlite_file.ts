@@ -76,9 +76,9 @@ function makeFolder(folder: string): void {
 }
 
 /**
- * Throws `malformed` if there is a write-ahead log without its database. That log holds the latest changes of
- * the lost database, and SQLite would delete it. This check does not open the files: on POSIX systems,
- * closing a file releases all of the process's locks on that file, including SQLite's.
+ * Throws `malformed` if there is a write-ahead log without its database. Without this check, SQLite would
+ * delete the log, which holds the latest changes of the lost database. This check does not open the files: on
+ * POSIX systems, closing a file releases all of the process's locks on that file, including SQLite's.
  */
 export function demandNoOrphan(path: string): void {
   const log = `${path}-wal`;
@@ -161,8 +161,8 @@ function syncFolder(folder: string): void {
       closeSync(file);
     }
   } catch {
-    // The error is safe to ignore. If the power fails while the folder is not synced, a new file may
-    // disappear or the rename in `writeWhole()` may be undone. Nothing depends on a new file yet.
+    // A failed sync is ignored. At worst, a power failure undoes the creation of a folder or the rename in
+    // `writeWhole()`. Nothing depends on the new folder or file yet.
   }
 }
 

@@ -56,9 +56,9 @@ export class SqliteKeeper implements Keeper {
   }
 
   /**
-   * Stores a change. If only the commit index is new, the write is deferred until the next change, because
-   * Raft can recover that index after a crash. `mustSync` forces the write: if the index commits a
-   * configuration change, a crash must not undo that change.
+   * Stores the hard state, the entries and the snapshot. A write that only advances the commit index is
+   * deferred, because Raft can recover that index after a crash. With `mustSync`, it is not deferred: the new
+   * index may commit a configuration change, which a crash must not undo.
    */
   write({ hardState, entries, snapshot, mustSync }: Writable, lastIndex: number): void {
     const stored = this.#stored, wanted = hardState ?? this.#wanted;

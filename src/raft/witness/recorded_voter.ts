@@ -33,7 +33,7 @@ export interface RecordedVoterContext {
    * answer.
    */
   lost(message: Message): void;
-  /** Called the first time that the witness's record is missing from the store or invalid. */
+  /** Called once, when this node first finds that the witness's stored record is missing or invalid. */
   recordLost(): void;
 }
 

@@ -70,8 +70,8 @@ export class SharedWitness {
   /** The witnesses to which this node has sent messages: one, or two while one replaces the other. */
   readonly #voters = new Map<RaftId, RecordedVoter>();
   /**
-   * A new witness that is not a member yet. This node has already created the record that stores the
-   * witness's state.
+   * A new witness that is ready to be added to the cluster: this node has already stored the witness's
+   * initial state.
    */
   #candidate: { readonly clusterId: string; readonly raftId: RaftId } | undefined;
   readonly #delayed = new Set<Timer>();
@@ -148,8 +148,8 @@ export class SharedWitness {
 
   /**
    * Returns the cluster's current witness, or else a new witness that is ready to be added as a voter.
-   * Returns undefined if neither exists. In that case, if the cluster has two voting nodes, the call also
-   * starts to create the record for a new witness.
+   * Returns undefined if neither exists. If a cluster of two voting nodes has neither, the call starts to
+   * create a witness in the background.
    */
   present(member: RaftMember): PresentWitness | undefined {
     const nodeId = this.#nodeId, { state } = member, { clusterId } = state;
@@ -226,10 +226,11 @@ export class SharedWitness {
   /**
    * Deletes the record of a former witness in two cases:
    * - The record is unusable (see `RecordedVoter.isLost`).
-   * - The cluster has been re-formed. Without the record, the old cluster's leader cannot reach a quorum.
+   * - The cluster has been re-formed. Deleting the record prevents the old cluster's leader from reaching a
+   *   quorum.
    *
-   * All other records stay. A node that missed the replacement of its witness needs the old record to learn
-   * that its own log is behind.
+   * Otherwise the record stays, because a node may not know yet that the witness was replaced. The old record
+   * tells that node that its log is out of date.
    */
   #tidy(member: RaftMember): void {
     for (const voter of this.#voters.values()) {

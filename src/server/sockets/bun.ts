@@ -74,8 +74,9 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
         if (refusal !== undefined) {
           return errorResponse(403, "unauthorized", refusal, { connection: "close" });
         }
-        // The handler may leave part of the body unread. On a keep-alive connection, Bun reads that part
-        // itself. With `Connection: close`, an `Upload` has to read it.
+        // The request body must be drained even if the handler does not read it, or the client may lose the
+        // response. Bun drains the body only on keep-alive connections. With `Connection: close`, `Upload`
+        // drains it.
         const closes = request.headers.get("connection")?.toLowerCase() === "close";
         const upload = closes && request.body !== null
           ? new Upload(request, request.body, settings.clock)
@@ -146,8 +147,8 @@ const PATTERNS: readonly string[] = Array.from({ length: SEGMENTS_MAX + 1 }, (_,
 }).flat();
 
 /**
- * Returns `options` with a route for each of `PATTERNS`. If a path has an empty segment or too many segments,
- * no route matches, and the request has no `params`.
+ * Adds a route for each of `PATTERNS` to a copy of `options`, so that Bun puts the segments of a request's
+ * path into `params`. A request has no `params` if its path has an empty segment or too many segments.
  */
 function withRoutes(options: BunServeOptions): BunServeOptions {
   return { ...options, routes: Object.fromEntries(PATTERNS.map((pattern) => [pattern, options.fetch])) };

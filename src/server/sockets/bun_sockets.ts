@@ -169,12 +169,13 @@ class BunSocket implements RawSocket {
   owner: ServerSocket | undefined = undefined;
   readonly #ws: BunWebSocket;
   /**
-   * The messages that are held back until the end of this event loop turn. If undefined, the first message
-   * of a turn is sent immediately.
+   * The messages that are held back until the end of this event loop turn. While this field is an array, even
+   * an empty one, `send()` holds back every message. While it is undefined, `send()` sends a turn's first
+   * message immediately.
    */
   #held: (string | Uint8Array<ArrayBuffer>)[] | undefined = undefined;
   #heldBytes = 0;
-  /** The latest event loop turn in which this socket sent a message without holding it back. */
+  /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
 
   constructor(ws: BunWebSocket) {

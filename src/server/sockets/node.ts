@@ -35,8 +35,8 @@ const PROGRESS_BYTES = 16_384;
 /** The error code of the ws package for a message above its limit. */
 const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 /**
- * The longest interval between two checks for request header timeouts, in ms. A shorter `heartbeatTimeoutMs`
- * replaces this value. A request's headers must arrive within two intervals.
+ * How often the server checks for request header timeouts, in ms. The actual interval is the smaller of this
+ * value and `heartbeatTimeoutMs`. A request's headers must arrive within two intervals.
  */
 const HEADERS_CHECK_MS_MAX = 30_000;
 /**
@@ -106,8 +106,8 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     return outgoing.shouldKeepAlive || upload === undefined ? response : await upload.last(response);
   }, {
     overrideGlobalObjects: false,
-    // Turned off because the clean-up of @hono/node-server closes the connection if the client takes more
-    // than 0.5 s to send the rest of a request body.
+    // With `autoCleanupIncoming`, @hono/node-server would close the connection if the client took more than
+    // 0.5 s to send the rest of a request body.
     autoCleanupIncoming: false,
     // The host in `Request.url` for requests without a Host header (HTTP/1.0).
     hostname: "localhost",

@@ -15,8 +15,8 @@ import { Allowance, type Pace } from "./pace.ts";
 export const CLOSE_TIMEOUT_MS = 5_000;
 /**
  * The maximum total size of one client's messages that are still being handled, in bytes. Above this limit,
- * the server stops reading from the client. That would block a handler that waits for more data from the
- * client, such as stream credit, so the limit is much larger than one message.
+ * the server stops reading from the client. The limit is much larger than one message, because a handler may
+ * be waiting for more data from the client, such as stream credit, and would hang if reading stopped.
  */
 const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
 /** Each message that is being handled counts as its length plus this many bytes. */

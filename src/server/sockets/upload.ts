@@ -64,8 +64,8 @@ export class Upload {
   }
 
   /**
-   * Prepares the last response before the connection closes. The returned response does not finish until the
-   * whole request body has been read.
+   * Delays the end of `response` until the whole request body has been read. Call this if the connection will
+   * close after the response.
    */
   async last(response: Response): Promise<Response> {
     if (this.#readByHandler) return response;

@@ -122,7 +122,7 @@ describe("clients in real time", () => {
 describe("History", () => {
   const clock = { now: () => 1_000 };
 
-  test("a history records calls and returns with strictly increasing times, even if the clock stands still", async () => {
+  test("the timestamps in a history strictly increase, even if the clock stands still", async () => {
     const history = new History(clock, fateOf);
     for (let number = 0; number < 3; number++) {
       await history.record(0, "k", { kind: "get" }, async () => ({ kind: "not-found" }));

@@ -92,8 +92,8 @@ export function writtenRevision({ answer }: Interval): number | undefined {
 }
 
 /**
- * An operation whose answer contains a revision. The time range (`from`, `to`) starts as a copy of the range
- * in `interval`. If the operation is a write, `disorderOf()` narrows the range.
+ * An operation whose answer contains a revision. The operation took effect between the times `from` and `to`.
+ * Both times are copied from `interval`; for a write, `disorderOf()` may then move them closer together.
  */
 interface Shown {
   readonly interval: Interval;

@@ -26,9 +26,9 @@ export interface Step {
  * Returns the register after `step`, or the same object if nothing changes. Returns undefined if `step` is
  * not possible now.
  *
- * To prune the search, also returns undefined if a `set` or an unanswered `delete` would overwrite an
- * `unseen` write. The overwritten write might as well never have happened, and the search tries that case
- * anyway.
+ * To prune the search, also returns undefined if a `set` or an unanswered `delete` would overwrite a write
+ * that nobody has observed (see `Register.unseen`). The search also tries the order without the unobserved
+ * write, and that order gives the same result.
  */
 export function after(register: Register, { call, answer }: Step): Register | undefined {
   switch (call.kind) {

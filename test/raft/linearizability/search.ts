@@ -135,10 +135,7 @@ function certainOptions(list: Entries, register: Register): number[] {
   });
 }
 
-/**
- * Returns the candidates for the next operation in the order, considering only writes whose outcome is
- * unknown.
- */
+/** Among the writes with an unknown outcome, returns those that the search should try to linearize next. */
 function uncertainOptions(list: Entries, register: Register): number[] {
   const kinds = new Set<string>();
   const minimal = list.minimal().filter((index) => list.isTurnOf(index));

@@ -40,7 +40,7 @@ describe("the replicated map", () => {
     await sim.stop();
   });
 
-  test("a read that waits for an empty log entry completes when that entry is applied", async () => {
+  test("a read after a leader change completes once the new leader's empty first entry is applied", async () => {
     const [sim, ...nodes] = await three(30);
     const leader = await sim.led();
     const [next, reader] = nodes.filter((node) => node !== leader) as [SimRaftNode, SimRaftNode];

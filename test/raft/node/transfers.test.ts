@@ -56,7 +56,7 @@ describe("a frame that is sent in parts", () => {
     expect(whole !== undefined && equalBytes(whole, bytes)).toBe(true);
   });
 
-  test("calling send() twice while the send queue is full sends a large frame only once", () => {
+  test("a large frame that is waiting to be sent is not queued again by a second send()", () => {
     const sender = new Transfers(5), there = new FakeSession(), bytes = new Uint8Array(100_000);
     there.result = "full";
     sender.send(there.session, "welcome", bytes);

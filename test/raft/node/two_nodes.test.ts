@@ -9,8 +9,8 @@ const IDS = ["a", "b"];
 const STILL_MS = 70;
 const GOING_MS = 30;
 /**
- * If the slow node is elected, it must transfer leadership within this time. The transfer starts once its
- * peer has had a clearly higher score for two seconds.
+ * If the slow node is elected, it must transfer leadership within this time. The transfer starts once the
+ * fast node has been rated as clearly the better leader for two seconds.
  */
 const SETTLED_MS = 15_000;
 

@@ -136,7 +136,7 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
   );
 
   test(
-    "killing the leader loses no acknowledged write if the two nodes were connected at the time",
+    "killing the leader while it is connected to its follower loses no acknowledged write",
     async () => {
       const random = seededRandom(66);
       let writes = 0;

@@ -34,8 +34,8 @@ export class Promises {
   }
 
   /**
-   * Checks that the term, the vote and the entries that an outgoing message confirms are already durable on
-   * the sender's disk.
+   * Checks an outgoing message: any term, vote or entry that it confirms must already be durable on the
+   * sender's disk.
    */
   sends(machine: Machine, message: Message): void {
     const { disk, raftId } = machine;

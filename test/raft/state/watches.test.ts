@@ -27,7 +27,7 @@ describe("the history of WatchHub", () => {
     expect(hub.revision).toBe(5);
   });
 
-  test("a watch that starts after a future revision gets no changes until the map has passed that revision", () => {
+  test("a watch whose start revision is in the future gets only the changes after that revision", () => {
     const hub = filled(0, 5);
     expect(since(hub, 7)).toEqual([]);
     for (const revision of [6, 7, 8]) hub.push(change(revision));

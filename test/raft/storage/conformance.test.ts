@@ -134,7 +134,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a storage keeps its raftId when it starts in a new cluster from a snapshot", async () => {
+  test("a storage keeps its raftId when begin() moves it to a new cluster", async () => {
     const storage = await filled();
     const { raftId } = storage;
     storage.begin(OTHER_CLUSTER, snapshotOf(7, 5));

@@ -23,7 +23,7 @@ async function commitAfterCrash(folder: string): Promise<number | undefined> {
 }
 
 describe("storage in SQLite", () => {
-  test("an empty write with `mustSync` syncs a commit index that was written earlier to disk", async () => {
+  test("an empty write with `mustSync` makes the commit index of an earlier write durable", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     storage.begin(CLUSTER, snapshotOf(1, 1));

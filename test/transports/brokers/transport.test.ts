@@ -311,7 +311,7 @@ describe("BrokerTransport", () => {
     expect(a.transport.counters().flood >= 1_900).toBe(true);
   });
 
-  test("a broker transport rate-limits its answers when an attacker replays a request for its introduction", async () => {
+  test("a broker transport rate-limits its answers when an attacker replays a discovery request", async () => {
     const { clock, broker, a } = await two();
     const asking = broker.published.find(({ message }) => message[0] === 0x12);
     await clock.advance(2_000);
