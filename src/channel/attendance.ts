@@ -52,7 +52,7 @@ export class Attendance {
   /**
    * Must be called when a connection has joined the channel, and when its details have changed. If the person
    * is new, `isNews` decides whether `join` is emitted. `isNews` is false while this node is still learning
-   * who the members are. If the connection's userId has changed, call `absent()` first.
+   * who the members are.
    */
   present(member: Member, isNews: boolean): void {
     if (this.#came(member) && isNews) this.#emit("join", member);
@@ -112,14 +112,16 @@ export class Attendance {
   #came(member: Member): boolean {
     const { connectionId } = member;
     const key = personOf(member);
-    const isKnown = this.#places.has(connectionId);
+    const earlier = this.#places.get(connectionId)?.person;
+    // The connection may belong to another user now, if its id was registered again.
+    if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);
     const person = this.#people.get(key);
     this.#places.set(connectionId, { person: key, member });
     if (person === undefined) {
       this.#people.set(key, { member, connections: 1, awaitedUntil: -Infinity, absence: undefined });
       return true;
     }
-    if (!isKnown) person.connections++;
+    if (earlier !== key) person.connections++;
     person.absence?.cancel();
     person.absence = undefined;
     return false;

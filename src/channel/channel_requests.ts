@@ -37,8 +37,8 @@ export class ChannelRequests {
   /** Calls the handler `name` of a node, which may be this one. */
   async call(nodeId: string, name: string, args: unknown, options?: NodeRequestOptions): Promise<unknown> {
     if (nodeId === this.#nodeId) {
-      // Defer the handler: if the caller is a `join` or `leave` listener, the membership change that
-      // triggered the event is still in progress.
+      // Defer the handler: if the caller is a `message` listener or a sink, a publication is being delivered,
+      // and its recipients must not change.
       await Promise.resolve();
       return await this.#handlers[name]?.(args);
     }

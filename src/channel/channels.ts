@@ -265,7 +265,6 @@ export class Channels {
     const { details: { userId }, outbox } = connection;
     if (userId === earlier.details.userId) return;
     if (earlier.details.userId !== null) this.#leave(userAudience(earlier.details.userId), outbox, false);
-    // `opened()` comes first, because `join()` calls listeners that may unregister the connection.
     this.opened(connection);
     for (const audience of this.#audiences.audiencesOf(outbox)) {
       this.#audiences.join(audience, connection, undefined);
@@ -338,11 +337,9 @@ export class Channels {
     info: string | undefined,
     wantsPresence: boolean,
   ): void {
-    if (wantsPresence) this.#presenceOf(name);
+    const presence = wantsPresence ? this.#presenceOf(name) : undefined;
     this.#audiences.join(channelAudience(name), connection, info);
-    // A `join` listener may have closed the connection.
-    const isSubscribed = this.#audiences.audiencesOf(connection.outbox).has(channelAudience(name));
-    if (wantsPresence && isSubscribed) this.#feeds.add(name, this.#presenceOf(name), connection.outbox);
+    if (presence !== undefined) this.#feeds.add(name, presence, connection.outbox);
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
@@ -444,8 +441,14 @@ export class Channels {
     if (event === "join" || event === "leave") {
       // Call the listener through an `Emitter`, which logs its exceptions and rejected promises.
       const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
-      events.on(event, listener as unknown as (member: Member) => void);
-      return this.#presenceOf(name).watch((kind, member) => events.emit(kind, member));
+      const off = events.on(event, listener as unknown as (member: Member) => void);
+      const unwatch = this.#presenceOf(name).watch((kind, member) => {
+        if (kind === event) queueMicrotask(() => events.emit(event, member));
+      });
+      return () => {
+        off();
+        unwatch();
+      };
     }
     if (event !== "message") {
       const rule = 'the events are "message", "join" and "leave"';

@@ -112,6 +112,7 @@ export interface Channel {
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**
    * Calls `listener` when a member joins or leaves. A user with several connections joins once and leaves once.
+   * Listeners run in a microtask after the change, in the order of the events.
    * Throws `unsupported` unless the channel has `presence` enabled.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;

@@ -20,7 +20,7 @@ interface Position {
  */
 interface Feed {
   readonly watchers: Map<ConnectionSink, Watcher>;
-  /** The watchers that have been sent every event. */
+  /** The watchers that are not in `#behind`. They are sent each new event in a microtask. */
   readonly upToDate: Set<Watcher>;
   readonly stop: Unsubscribe;
   end: Position;
@@ -42,7 +42,7 @@ export class Feeds {
   readonly #send: (outbox: Outbox, frame: Bytes) => void;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
-  /** The watchers that have unsent events. The watcher that has waited longest comes first. */
+  /** The watchers that wait for a later turn. The watcher that has waited longest comes first. */
   readonly #behind = new Set<Watcher>();
   #framesInTurn = 0;
   #nextTurn: Timer | undefined;
@@ -95,6 +95,12 @@ export class Feeds {
     const next = {};
     feed.end.event = { frame, next };
     feed.end = next;
+    // Sending can evict a slow client, whose sink may unregister its connection at once. That must not happen
+    // during the membership change that caused this event.
+    queueMicrotask(() => this.#fanOut(feed));
+  }
+
+  #fanOut(feed: Feed): void {
     for (const watcher of feed.upToDate) {
       if (this.#framesInTurn < TURN_FRAMES) this.#catchUp(watcher);
       else {

@@ -83,17 +83,17 @@ export class Presence {
     return members;
   }
 
-  /** Calls `listener` when somebody joins or leaves the channel. */
+  /**
+   * Calls `listener` when somebody joins or leaves the channel. The membership change is still in progress
+   * then, so `listener` must defer anything that can run the application's code.
+   */
   watch(channel: string, leaveDelayMs: number, listener: PresenceListener): Unsubscribe {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const attendance = new Attendance(
-        this.#clock,
-        leaveDelayMs,
-        this.members(channel),
-        this.#emitterFor(listeners),
-      );
+      const attendance = new Attendance(this.#clock, leaveDelayMs, this.members(channel), (event, member) => {
+        for (const each of listeners) this.#claims.guard(event, () => each(event, member));
+      });
       this.#watches.set(channel, watch = { attendance, listeners });
     }
     const { attendance, listeners } = watch;
@@ -102,22 +102,6 @@ export class Presence {
       if (!listeners.delete(listener) || listeners.size > 0) return;
       attendance.stop();
       this.#watches.delete(channel);
-    };
-  }
-
-  /**
-   * Returns a function that calls all listeners. If a listener causes another event, for example by
-   * unregistering a connection, that event waits until every listener has received the current one.
-   */
-  #emitterFor(listeners: ReadonlySet<PresenceListener>): PresenceListener {
-    const pending: Parameters<PresenceListener>[] = [];
-    return (...args) => {
-      pending.push(args);
-      if (pending.length > 1) return;
-      for (const [event, member] of pending) {
-        for (const each of [...listeners]) this.#claims.guard(event, () => each(event, member));
-      }
-      pending.length = 0;
     };
   }
 
@@ -148,15 +132,8 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
-    if (member === undefined) return attendance.absent(connectionIdIn(id), slot !== NONE);
-    const earlier = attendance.memberOf(member.connectionId);
-    if (earlier !== undefined && earlier.userId !== member.userId) {
-      // The connectionId now belongs to another user. A `leave` listener may unregister the connection, so
-      // read the table again afterwards.
-      attendance.absent(member.connectionId, true);
-      return this.#changed(id);
-    }
-    attendance.present(member, !this.#isLearning(member.nodeId));
+    if (member !== undefined) attendance.present(member, !this.#isLearning(member.nodeId));
+    else attendance.absent(connectionIdIn(id), slot !== NONE);
   }
 
   #member(id: string): Member | undefined {

@@ -900,9 +900,63 @@ test.each(["userId", "socket"])(
     await sim.settle(room.add("1"));
     if (changed === "userId") a.cluster.registerConnection("1", { userId: "bob" }, socket);
     else a.connect("1", Infinity, { userId: "bob" });
+    await sim.clock.advance(0);
     expect([[...present], await sim.settle(a.cluster.user("bob").connections())]).toEqual([[], []]);
   },
 );
+
+test.each(["a `leave` listener", "a socket that is sent `leave`"])(
+  "a connection belongs only to its latest user if %s changes the userId again",
+  async (caller) => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const [first, second] = [a.cluster.channel("room:1"), a.cluster.channel("room:2")];
+    const socket = a.connect("1", Infinity, { userId: "ann" });
+    await sim.settle(Promise.all([first.add("1"), second.add("1")]));
+    const watcher = a.connectSdk("watcher");
+    await sim.settle(a.cluster.clientChannels.subscribe("watcher", watcher, "room:1", { presence: true }));
+    const change = (): void => a.cluster.registerConnection("1", { userId: "cat" }, socket);
+    if (caller === "a `leave` listener") first.on("leave", change);
+    else watcher.onReceived = change;
+    a.cluster.registerConnection("1", { userId: "bob" }, socket);
+    await sim.clock.advance(100);
+    expect(await second.members()).toMatchObject([{ userId: "cat" }]);
+    expect(await sim.settle(a.cluster.user("cat").connections())).toMatchObject([{ userId: "cat" }]);
+    expect(await sim.settle(a.cluster.user("bob").connections())).toEqual([]);
+  },
+);
+
+test("a user keeps no connection that a `connectionclose` listener unregisters while it gets a new socket", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  a.cluster.on("connectionclose", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
+  a.connect("1", Infinity, { userId: "ann" });
+  a.connect("1", Infinity, { userId: "ann" });
+  expect(await sim.settle(a.cluster.user("ann").connections())).toEqual([]);
+});
+
+test("a `join` listener is not called after it was removed, even for an earlier event", async () => {
+  await using it = await world(ROOMS);
+  const { sim, a } = it;
+  const room = a.cluster.channel("room:1");
+  const joined: string[] = [];
+  room.on("join", () => stop());
+  const stop = room.on("join", ({ connectionId }) => joined.push(connectionId));
+  a.connect("ann");
+  await sim.settle(room.add("ann"));
+  expect(joined).toEqual([]);
+});
+
+test("add() and remove() in a `message` listener do not change who gets the current message", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const room = a.cluster.channel("news");
+  const [ann, bob] = [a.connect("ann"), a.connect("bob")];
+  await sim.settle(room.add("ann"));
+  room.on("message", () => Promise.all([room.remove("ann"), room.add("bob")]));
+  for (const text of ["first", "second"]) await sim.settle(room.publish(text));
+  expect([ann.received, bob.received]).toEqual([["first"], ["second"]]);
+});
 
 test("a node that has shut down leaves no timers", async () => {
   const sim = new SimCluster(7);
