@@ -25,6 +25,8 @@ interface Wish {
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
   hadInfo: boolean;
+  /** Set while a subscribe request waits for `authorize`. Resolves when the request is granted or refused. */
+  decision?: PromiseWithResolvers<void> | undefined;
 }
 
 /** Handles one client's channel requests, such as subscribing and publishing. */
@@ -145,6 +147,7 @@ export class ClientChannels {
     wish.presence ||= presence;
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
+    wish.decision ??= Promise.withResolvers();
     try {
       await this.#enter(channel, wish);
     } catch (thrown) {
@@ -161,8 +164,13 @@ export class ClientChannels {
 
   async #enter(channel: string, wish: Wish): Promise<void> {
     const { presence } = wish;
-    wish.info = (await this.#rights.check("subscribe", channel)).info;
-    if (presence) await this.#rights.check("presence", channel);
+    try {
+      wish.info = (await this.#rights.check("subscribe", channel)).info;
+      if (presence) await this.#rights.check("presence", channel);
+    } finally {
+      wish.decision?.resolve();
+      wish.decision = undefined;
+    }
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;
     // If the previous credentials had an `info` and the current ones have none, passes null to clear it. If
@@ -221,12 +229,16 @@ export class ClientChannels {
   /**
    * Checks the client's right to publish. Concurrent publications to one channel share one check. With a
    * check each, `authorize` could answer out of order and so reorder the publications.
+   *
+   * The check starts after `authorize` has decided on a pending subscribe request for the channel. Otherwise,
+   * a client that has reconnected would miss the publications that it queued while it was disconnected.
    */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();
     let check = checks.get(channel);
     if (check === undefined) {
-      check = this.#rights.check("publish", channel);
+      const start = (): Promise<unknown> => this.#rights.check("publish", channel);
+      check = this.#subscribed.get(channel)?.decision?.promise.then(start) ?? start();
       checks.set(channel, check);
       const forget = (): void => void checks.delete(channel);
       check.then(forget, forget);

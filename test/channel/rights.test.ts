@@ -119,6 +119,21 @@ describe("a client", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
+  // After a reconnect, the SDK resubscribes and sends its queued publications without waiting for the reply.
+  test.each<[string, boolean, string[]]>([
+    ["a client receives its own publications if it sends them right after a subscribe request", true, [
+      "1",
+      "2",
+    ]],
+    ["a client can publish right after a subscribe request that authorize refuses", false, []],
+  ])("%s", async (_, maySubscribe, received) => {
+    await using it = await world(({ action }) => action === "publish" || maySubscribe);
+    void codeOf(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
+    const published = ["1", "2"].map((text) => it.request(TOPIC.publish, encodePublish("room:1", text)));
+    await it.sim.settle(Promise.all(published));
+    expect(it.sink.received).toEqual(received);
+  });
+
   test("a subscribe request that fails late does not cancel the subscription made by a newer request", async () => {
     const answers = [new Promise<boolean>(() => {})];
     await using it = await world(() => answers.shift() ?? true);
