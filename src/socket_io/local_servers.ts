@@ -35,7 +35,13 @@ const UNANSWERED_BYTES_MAX = 67_108_864;
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
   extends Pick<Cluster, "nodeId" | "onNodeRequest" | "requestNode" | "requestNodes"> {
-  readonly serving: { readonly clock: Clock; readonly logger: Logger; readonly random: Random };
+  readonly serving: {
+    readonly clock: Clock;
+    readonly logger: Logger;
+    readonly random: Random;
+    /** Makes a graceful shutdown of the node wait for `work`. */
+    handling(work: Promise<unknown>): void;
+  };
 }
 
 /** One namespace of a Socket.IO server in this process. */
@@ -70,6 +76,8 @@ export class LocalServers<Message> {
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
+  /** One promise for each batch in flight. It resolves when every node has answered or failed. */
+  readonly #deliveries = new Set<Promise<void>>();
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
   #batchBytes = 0;
@@ -103,6 +111,8 @@ export class LocalServers<Message> {
     if (this.#byName.size > 0) return;
     this.#stopListening?.();
     this.#stopListening = undefined;
+    // The last server has closed. A shutdown of the node would discard the batches that are still queued.
+    this.#cluster.serving.handling(Promise.all(this.#deliveries));
   }
 
   /** Sends a message to the same namespace of all other servers. Throws if the message cannot be encoded. */
@@ -142,9 +152,11 @@ export class LocalServers<Message> {
     this.#batch = [];
     this.#batchBytes = 0;
     if (batch.length === 0) return;
-    void this.#send(batch, DELIVERY_MS).then((replies) => {
+    const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
+      this.#deliveries.delete(delivery);
       this.#logFailures("events of Socket.IO for other servers were lost", replies);
     });
+    this.#deliveries.add(delivery);
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {

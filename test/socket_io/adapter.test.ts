@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, expect, test } from "bun:test";
 import type { Logger } from "../../mod.ts";
-import { silentLogger } from "../../mod.ts";
+import { createCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
@@ -467,6 +467,31 @@ describe("nodes", () => {
     await until("the event is there", () => heard?.length === 1);
   });
 
+  test("after io.close(), shutdown() waits until a burst of events has reached the other nodes", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    let heard = 0;
+    b.io.on("left", () => void heard++);
+    for (let count = 0; count < 60; count++) a.io.serverSideEmit("left", Buffer.alloc(100_000));
+    void a.io.close();
+    await a.cluster.shutdown();
+    expect(heard).toBe(60);
+  });
+
+  test("a node can start, emit one event and shut down at once without losing the event", async () => {
+    await using servers = await three();
+    const heard: unknown[] = [];
+    servers.all[0].io.on("news", (value: unknown) => void heard.push(value));
+    const transportType = servers.hub.transport("d");
+    const cluster = createCluster({ nodeId: "d", transportType, dev: true, raft: false });
+    const { io, client } = await startServer(cluster);
+    client.disconnect();
+    await cluster.start();
+    io.serverSideEmit("news", 1);
+    await Promise.all([io.close(), cluster.shutdown()]);
+    expect(heard).toEqual([1]);
+  });
+
   test("several servers in one process can share a node", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -485,7 +510,6 @@ describe("nodes", () => {
   test("an event that is emitted right after its node starts reaches the clients of other nodes", async () => {
     await using servers = await three();
     const heard = heardBy(servers.all, "news");
-    const { createCluster } = await import("../../mod.ts");
     const transportType = servers.hub.transport("d");
     const cluster = createCluster({ nodeId: "d", transportType, dev: true, raft: false });
     const server = await startServer(cluster);

@@ -11,7 +11,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   const batches: unknown[][] = [];
   const cluster: AdapterCluster = {
     nodeId: "a",
-    serving: { clock: systemClock, logger: silentLogger, random: systemRandom },
+    serving: { clock: systemClock, logger: silentLogger, random: systemRandom, handling: () => {} },
     onNodeRequest: () => () => {},
     requestNode: () => Promise.resolve(""),
     requestNodes(_name, data) {
