@@ -38,7 +38,8 @@ export function encodeValue(value: unknown): Bytes {
 /** Reverses `encodeValue()`. Binary values are returned as Buffers, as in Socket.IO. */
 export function decodeValue(encoded: Uint8Array): unknown {
   const [json, attachments] = decodeCbor(encoded) as [string, Uint8Array[]];
-  const buffers = attachments.map((bytes) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+  // Copies the bytes. A view would keep its whole batch in memory, and all servers of this node would share it.
+  const buffers = attachments.map((bytes) => Buffer.from(bytes));
   const root = JSON.parse(json) as { value?: unknown; steps: Step[] };
   const parents: unknown[] = [root];
   for (const [depth, key, index] of root.steps) {

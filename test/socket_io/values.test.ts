@@ -43,6 +43,12 @@ describe("values that Socket.IO servers send each other", () => {
     expect(Buffer.isBuffer(copyOf(bytes))).toBe(true);
   });
 
+  test("a decoded Buffer is a copy, so a listener that changes it does not affect other servers", () => {
+    const encoded = encodeValue(Buffer.from([1, 2]));
+    (decodeValue(encoded) as Buffer).fill(0);
+    expect(decodeValue(encoded)).toEqual(Buffer.from([1, 2]));
+  });
+
   test("properties with names like `__proto__` and `_placeholder` arrive unchanged", () => {
     const value = JSON.parse(
       '{ "__proto__": { "bytes": null }, "value": 1, "_placeholder": true, "num": 0 }',
