@@ -53,7 +53,7 @@ export function decodeValue(encoded: Uint8Array): unknown {
 function hasBytes(value: unknown): boolean {
   const plain = plainOf(value);
   if (typeof plain !== "object" || plain === null) return false;
-  return isBytes(plain) || Object.values(plain).some(hasBytes);
+  return isBytes(plain) || (Array.isArray(plain) ? plain : Object.values(plain)).some(hasBytes);
 }
 
 /**

@@ -24,6 +24,12 @@ describe("values that Socket.IO servers send each other", () => {
     expect(() => encodeValue([1n])).toThrow(TypeError);
   });
 
+  test("the named properties of an array are ignored as in JSON, even if they are circular", () => {
+    const table = { rows: [1, 2] };
+    Object.assign(table.rows, { table });
+    expect(copyOf(table)).toEqual({ rows: [1, 2] });
+  });
+
   test("bytes arrive as a Buffer, wherever they are in the value", () => {
     const bytes = new Uint8Array([0, 1, 2, 3, 255]);
     const arrived = copyOf({
