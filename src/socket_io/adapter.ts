@@ -1,6 +1,6 @@
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
-import { FlotillaError, reasonOf } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
 import { Acknowledgements } from "./acknowledgements.ts";
@@ -265,7 +265,11 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
     const acknowledgements = new Acknowledgements((values) =>
-      this.#cluster.requestNode(nodeId, acks, encodeCbor(values))
+      this.#cluster.requestNode(nodeId, acks, encodeCbor(values)).catch((thrown) => {
+        if (!hasCode(thrown, "backpressure") && !hasCode(thrown, "too-large")) throw thrown;
+        const warning = "acknowledgements for another Socket.IO server were lost";
+        this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });
+      })
     );
     const end = this.#wait(timeoutOf(to.flags), () => {
       if (missing === 0 || !("id" in packet)) return;
