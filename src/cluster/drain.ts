@@ -60,7 +60,7 @@ export function resolveDrainOptions(
 
 /** The node components that a drain uses. */
 export interface DrainParts {
-  /** The number of client messages that the application is still handling. */
+  /** The number of pending promises that were passed to `Serving.handling`, mostly for client messages. */
   readonly unhandled: { messages: number };
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;

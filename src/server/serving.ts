@@ -58,7 +58,7 @@ export interface Serving {
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
   /**
    * Must be called for each client message that is handled asynchronously. Shutdown waits until `handled`
-   * settles.
+   * settles. The Socket.IO adapter also uses this method, to make shutdown wait for its last events.
    */
   handling(handled: Promise<unknown>): void;
   /** The channel operations performed on behalf of this node's clients. */

@@ -198,7 +198,10 @@ describe("acknowledgements of clients", () => {
     await until("the client has all events", () => callbacks.length === 16);
     servers.hub.partition([["a"], ["b", "c"]]);
     for (const callback of callbacks) callback(Buffer.alloc(900_000));
-    await until("b warns", () => warnings.includes("acknowledgements for another Socket.IO server were lost"));
+    await until(
+      "b warns",
+      () => warnings.includes("acknowledgements for another Socket.IO server were lost"),
+    );
   });
 
   test("a call with a timeout of 0 still reaches the other servers", async () => {
