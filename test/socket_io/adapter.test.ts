@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, expect, test } from "bun:test";
 import type { Logger } from "../../mod.ts";
-import { silentLogger } from "../../mod.ts";
+import { createCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
@@ -181,6 +181,27 @@ describe("acknowledgements of clients", () => {
     const answers = room.except(`${leaving.id}`).timeout(5_000).emitWithAck("who");
     room.local.disconnectSockets();
     expect(await answers).toEqual(["b"]);
+  });
+
+  test("a server logs a warning if it drops acknowledgements because its queue is full", async () => {
+    const warnings: unknown[] = [];
+    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+    await using servers = await three({ logger, peerTimeoutMs: 60_000 });
+    const [a, b] = servers.all;
+    const callbacks: ((value: unknown) => void)[] = [];
+    b.client.on("photo", (callback: (value: unknown) => void) => void callbacks.push(callback));
+    for (let count = 0; count < 16; count++) {
+      const options = { rooms: new Set([b.socket.id]), flags: { timeout: 60_000 } };
+      // Calls the adapter directly, because the timer of `emit()` would outlive this test.
+      a.io.sockets.adapter.broadcastWithAck({ type: 2, data: ["photo"] }, options, () => {}, () => {});
+    }
+    await until("the client has all events", () => callbacks.length === 16);
+    servers.hub.partition([["a"], ["b", "c"]]);
+    for (const callback of callbacks) callback(Buffer.alloc(900_000));
+    await until(
+      "b warns",
+      () => warnings.includes("acknowledgements for another Socket.IO server were lost"),
+    );
   });
 
   test("a call with a timeout of 0 still reaches the other servers", async () => {
@@ -467,6 +488,31 @@ describe("nodes", () => {
     await until("the event is there", () => heard?.length === 1);
   });
 
+  test("after io.close(), shutdown() waits until a burst of events has reached the other nodes", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    let heard = 0;
+    b.io.on("left", () => void heard++);
+    for (let count = 0; count < 60; count++) a.io.serverSideEmit("left", Buffer.alloc(100_000));
+    void a.io.close();
+    await a.cluster.shutdown();
+    expect(heard).toBe(60);
+  });
+
+  test("a node can start, emit one event and shut down at once without losing the event", async () => {
+    await using servers = await three();
+    const heard: unknown[] = [];
+    servers.all[0].io.on("news", (value: unknown) => void heard.push(value));
+    const transportType = servers.hub.transport("d");
+    const cluster = createCluster({ nodeId: "d", transportType, dev: true, raft: false });
+    const { io, client } = await startServer(cluster);
+    client.disconnect();
+    await cluster.start();
+    io.serverSideEmit("news", 1);
+    await Promise.all([io.close(), cluster.shutdown()]);
+    expect(heard).toEqual([1]);
+  });
+
   test("several servers in one process can share a node", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -485,7 +531,6 @@ describe("nodes", () => {
   test("an event that is emitted right after its node starts reaches the clients of other nodes", async () => {
     await using servers = await three();
     const heard = heardBy(servers.all, "news");
-    const { createCluster } = await import("../../mod.ts");
     const transportType = servers.hub.transport("d");
     const cluster = createCluster({ nodeId: "d", transportType, dev: true, raft: false });
     const server = await startServer(cluster);
