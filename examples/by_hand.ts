@@ -61,7 +61,7 @@ const met = new Promise((resolve) => a.cluster.on("nodeup", resolve));
 const b = await startNode("b", [a.url]);
 await met;
 
-// A client of node b, connected as a browser would be.
+// Connects a client to node b with a standard WebSocket, as in a browser.
 const alice = new WebSocket(`${b.url}/ws?id=alice`);
 const heard = new Promise((resolve) =>
   alice.addEventListener("message", ({ data }) => resolve(data), { once: true })

@@ -11,7 +11,7 @@ export interface OpenFile {
   readonly bytes: number;
 }
 
-/** Rejects when the file does not exist. */
+/** Opens a file as a stream. Rejects if the file does not exist. */
 export async function openFile(path: string): Promise<OpenFile> {
   const { size: bytes } = await stat(path);
   const { Deno, Bun } = globalThis as RuntimeGlobals;

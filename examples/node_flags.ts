@@ -185,7 +185,8 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
   ];
 
 /**
- * Reads the command line, and environment variables for flags that are not given. Ignores empty variables.
+ * Parses the command line. A flag that is not given falls back to its environment variable. An empty variable
+ * counts as unset.
  */
 export function parseFlags(args: readonly string[], env: (name: string) => string | undefined): ParsedFlags {
   const said = new Map<string, unknown>();

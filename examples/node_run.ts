@@ -118,8 +118,8 @@ function optionsOf(
 }
 
 /**
- * Returns the host at which other nodes reach this one. They cannot connect to a wildcard address like
- * 0.0.0.0.
+ * Returns the host that peers use to reach this node. Replaces a wildcard address like 0.0.0.0 with a host
+ * name.
  */
 function addressOf({ publicUrl }: NodeSettings, host: string): string {
   if (host !== "0.0.0.0" && host !== "::") return host.includes(":") ? `[${host}]` : host;

@@ -1,4 +1,4 @@
-/** SDK clients that move to other nodes when their node shuts down. */
+/** Demonstrates how SDK clients move to other nodes when their node shuts down. */
 import { connect, type FlotillaClient } from "../mod.ts";
 import type { Demo, DemoNode } from "./start_nodes.ts";
 

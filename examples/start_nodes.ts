@@ -171,7 +171,7 @@ export class DemoNode {
     });
   }
 
-  /** Waits until this node's client has received `bytes` in total, at most for `REQUEST_MS`. */
+  /** Waits until this node's client has received `bytes` in total. Gives up after `REQUEST_MS`. */
   async awaitBytes(bytes: number): Promise<void> {
     const end = performance.now() + REQUEST_MS;
     while (this.receivedBytes < bytes && performance.now() < end) {
@@ -343,8 +343,8 @@ export class Demo {
   }
 
   /**
-   * If the node `name` must drop a peer's packets, returns that peer. Only the first of the two nodes in
-   * `#blocked` drops packets, which is enough to block their link.
+   * Returns the peer whose packets the node `name` must drop, if any. Dropping packets at one end is enough
+   * to block a link, so only the first node in `#blocked` does so.
    */
   #blockedBy(name: string): string | undefined {
     return this.#blocked[0] === name ? this.#blocked[1] : undefined;

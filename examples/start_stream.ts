@@ -17,8 +17,8 @@ export interface Crossing {
 }
 
 /**
- * Uploads `bytes` bytes to the node `from` over HTTP, chunk by chunk. The node streams them to the client of
- * `to`.
+ * Streams `bytes` bytes across two nodes. `from` receives them as an HTTP upload, and `to` delivers them to
+ * its client.
  */
 export async function streamAcross(from: DemoNode, to: DemoNode, bytes: number): Promise<Crossing> {
   const before = [from, to].map(residentBytes);

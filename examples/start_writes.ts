@@ -41,7 +41,7 @@ export class Writes {
     await Promise.all(going);
   }
 
-  /** Throws when an acknowledged write cannot be read from one of `nodes`. */
+  /** Throws unless every acknowledged write can be read from every node in `nodes`. */
   async check(nodes: readonly DemoNode[]): Promise<void> {
     for (const node of nodes) {
       const values = await Promise.all(this.#kept.map((number) => node.get(`write-${number}`)));

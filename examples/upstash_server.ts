@@ -137,7 +137,10 @@ export async function startUpstashServer(options: UpstashServerOptions): Promise
   };
 }
 
-/** Returns a response body that carries server-sent events. Calls `ended` once, when either side ends it. */
+/**
+ * Returns a stream of server-sent events for a response body. Calls `ended` once, when the server or the
+ * client ends the stream.
+ */
 function eventStream(ended: () => void) {
   const encoder = new TextEncoder();
   let over = false;

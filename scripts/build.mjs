@@ -16,7 +16,7 @@ import { withStaticImport } from "./static_import.mjs";
 const { engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 const nodeNeeded = engines.node.replace(">=", "");
 
-/** The files that package.json exports, with the module that each loads. */
+/** Maps each entry point in package.json to the module that the entry point loads. */
 const EXPORTED = {
   "index.js": "./mod.js",
   "parts.js": "./src/parts.js",

@@ -1,4 +1,4 @@
-/** Parses the JUnit reports of `bun test`. Supports only the elements that Bun writes. */
+/** Parses the JUnit XML that `bun test` writes. This is not a general JUnit parser. */
 
 const entities = { lt: "<", gt: ">", quot: '"', apos: "'", amp: "&" };
 const unescape = (text) =>
@@ -28,7 +28,7 @@ export function readJunit(xml) {
   for (const [, closing, tag, inner, self, content] of xml.matchAll(tags)) {
     const attributes = attributesOf(inner);
     if (tag === "testsuite" && closing) path.pop();
-    // Bun reports each file as an outermost suite. Its name is removed below.
+    // Bun wraps each file's tests in an extra suite. `path.slice(1)` below omits that suite from test names.
     else if (tag === "testsuite" && !self) path.push(attributes.name);
     else if (tag === "testcase" && !closing) {
       const name = [...path.slice(1), attributes.name].join(" > ");
@@ -39,7 +39,6 @@ export function readJunit(xml) {
       open.error = unescape(content).trim() || attributes.message;
     } else if (tag === "skipped" && open) open.outcome = "skipped";
   }
-  // Bun lists the hooks of a skipped suite as skipped tests without a name. They are removed here, but failed
-  // hooks are kept.
+  // Drops the hooks of skipped suites, which Bun lists as skipped tests without a name.
   return tests.filter(({ name, outcome }) => outcome !== "skipped" || !name.endsWith(UNNAMED));
 }

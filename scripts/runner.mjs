@@ -15,9 +15,8 @@ import { root, runtimes } from "./install.mjs";
 import { readJunit } from "./junit.mjs";
 
 /**
- * How many test processes run at once in a full run. A reduced run has two pools of this size. One pool
- * begins with the test files that start their own runtimes (`isMixed`), and the second pool begins with the
- * ordinary test files.
+ * How many test processes a pool runs at once. A full test run uses one pool. A reduced run (the default)
+ * uses two: one starts with the `isMixed` files, the other with the ordinary files.
  */
 const JOBS = Math.min(2, availableParallelism());
 /** Maximum number of files that one process runs. */
@@ -61,7 +60,10 @@ export function stopOnSignals() {
   }
 }
 
-/** Returns the paths of all test files from the root of the repository, with forward slashes and sorted. */
+/**
+ * Returns the sorted paths of all test files. The paths are relative to the repository's root and use forward
+ * slashes.
+ */
 export function testFiles() {
   const found = [];
   const walk = (folder) => {
@@ -82,10 +84,12 @@ export function testFiles() {
 export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
 
 /**
- * `npm test` runs each of these test files on only one of the three runtimes, to save time. Their tests
- * either run in a simulation, or stop a broker that needs ten seconds to start again, or check the Socket.IO
- * adapter, which has no runtime-specific code. `npm run verify -- runtimes` runs each of these files on all
- * runtimes.
+ * To save time, `npm test` runs these test files on only one of the three runtimes:
+ * - simulations
+ * - tests that restart a broker, which takes ten seconds
+ * - tests of the Socket.IO adapter, which has no runtime-specific code
+ *
+ * `npm run verify -- runtimes` runs them on all three.
  */
 const RUNS_ON_ONE = [
   /^test\/(raft|directory|replica|router|cluster|link|house)\//,
@@ -97,8 +101,8 @@ const RUNS_ON_ONE = [
 export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
 
 /**
- * Returns the runtimes on which to run `file`. If one runtime is enough for the file, a hash of the file's
- * path picks that runtime from `names`.
+ * Returns the runtimes on which to run `file`. A file that needs only one runtime is assigned to one of
+ * `names` by a hash of its path.
  */
 function runtimesFor(file, names, { everywhere }) {
   if (isMixed(file)) return ["node"];

@@ -1,6 +1,6 @@
 /**
- * Starts one Redis and one RabbitMQ for all tests that do not stop or disturb them. Starting them for each
- * test would take too long, because RabbitMQ needs ten seconds.
+ * Starts one Redis and one RabbitMQ that the tests share, because RabbitMQ takes ten seconds to start. A test
+ * that stops or disturbs a broker starts its own.
  */
 import { spawn } from "node:child_process";
 import { root, runtimes } from "./install.mjs";

@@ -1,6 +1,6 @@
 /**
- * `npm start -- [options]`: runs examples/start.ts with the Node from node_modules and exits with its exit
- * code.
+ * `npm start -- [options]`: runs examples/start.ts with the Node binary in node_modules. Exits with the
+ * example's exit code.
  */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
@@ -22,8 +22,8 @@ await run(() => {
   );
   let passedOnAt = -Infinity;
   const passOn = (signal) => {
-    // On Ctrl-C, the terminal sends SIGINT to the whole foreground process group, so the child has already
-    // received it.
+    // Do not forward Ctrl-C: the terminal has already sent SIGINT to the whole foreground process group,
+    // including the child.
     if (signal === "SIGINT" && process.stdin.isTTY) return;
     if (performance.now() - passedOnAt < SAME_SIGNAL_MS) return;
     passedOnAt = performance.now();

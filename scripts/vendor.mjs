@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 const PATCHES = [
   // cbor-x decodes long strings with `TextDecoder`, which drops a leading byte order mark by default.
   ["new TextDecoder;", 'new TextDecoder("utf-8", { ignoreBOM: true });'],
-  // The encoder for short strings writes a lone surrogate as invalid UTF-8, which decodes to three characters.
+  // cbor-x's fast path for short strings encodes a lone surrogate as invalid UTF-8.
   ["strLength < 64 ||", "strLength < 64 && value.isWellFormed() ||"],
 ];
 

@@ -197,7 +197,7 @@ export interface Published {
 /** A connection that is subscribed to a channel. */
 export interface Member {
   readonly connectionId: string;
-  /** The user of the connection, as `authenticate` returned it. Null if there is none. */
+  /** The userId that `authenticate` returned for the connection. Null if there is none. */
   readonly userId: string | null;
   /** The `info` that the server supplied when it subscribed the connection. Null if there is none. */
   readonly info: unknown;
@@ -298,8 +298,8 @@ export function encodeReply(number: number, data: string | Uint8Array | Flotilla
 }
 
 /**
- * Replaces a long reply with a short `too-large` error, to save memory while a client's outbox is full.
- * Returns a short reply unchanged.
+ * Returns `reply` if it is short, and otherwise an encoded `too-large` error. Used to save memory while a
+ * client's outbox is full.
  */
 export function withoutData(reply: Bytes): Bytes {
   if (reply.byteLength <= SHORT_REPLY_BYTES_MAX) return reply;
@@ -553,7 +553,7 @@ export function encodeCredit(stream: number, bytes: number, chunks: number): Byt
   return frame;
 }
 
-/** Truncates `reason` to `CANCEL_REASON_BYTES_MAX` bytes. */
+/** Encodes a `cancel` frame. Truncates `reason` to `CANCEL_REASON_BYTES_MAX` bytes. */
 export function encodeCancel(stream: number, reason: string): Bytes {
   return withText(numbered(KIND.cancel, stream), cutText(reason, CANCEL_REASON_BYTES_MAX));
 }

@@ -88,7 +88,7 @@ export function raftNode(
   });
 }
 
-/** Creates the Raft part of a node that is the witness. */
+/** Creates the Raft component for a witness process. */
 export function witnessNode(links: ClusterLinks, options: ResolvedOptions): WitnessNode {
   const { nodeId, clock, random, logger, dataDir } = options;
   const openTable = async (hasFailed: boolean): Promise<RecordTable> => {
@@ -153,9 +153,9 @@ export function servable(
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       address.usesTls = forNodes.usesTls;
-      // `address.port` is the advertised port, and starts as the option `nodePort`. A value of 0, or one that
-      // equals the client port, is replaced with the port that listens for peers. Any other value stays,
-      // because it may be the port of a proxy in front of this node.
+      // Advertises the port on which this node listens for peers, if the option `nodePort` is 0 or the client
+      // port. Any other `nodePort` is advertised unchanged, because it may belong to a proxy in front of this
+      // node.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },

@@ -29,7 +29,10 @@ export type TransportFeature =
  * claims to be. Compare paths with `===`.
  */
 export interface Path {
-  /** Whether nobody else can read or change packets on this path: it stays on one machine or uses TLS. */
+  /**
+   * Whether the path is safe from eavesdropping and tampering, for example because it stays on one machine or
+   * uses TLS.
+   */
   readonly private: boolean;
   /** Whether both ends seem to be on the same machine, judged by their loopback addresses. */
   readonly sameHost: boolean;
@@ -55,8 +58,9 @@ export interface Path {
 }
 
 /**
- * Receives the events of a transport. The transport must not call these methods until the turn of the event
- * loop after `Transport.start()` has resolved. It must not call them after `Transport.stop()`.
+ * Receives the events of a transport. The transport must wait until `Transport.start()` has resolved, and
+ * then until the next turn of the event loop, before it calls these methods. It must not call them after
+ * `Transport.stop()`.
  */
 export interface TransportSink {
   /**
@@ -152,7 +156,10 @@ export const PACKET_BYTES_MAX = 262_144;
 export interface RemoteEnd {
   /** The remote address as `ip:port`, for logs. */
   readonly address: string;
-  /** Whether nobody else can read or change the traffic: loopback, or TLS that ends in this process. */
+  /**
+   * Whether the traffic is safe from eavesdropping and tampering. True for loopback connections, and if this
+   * process terminates TLS.
+   */
   readonly private: boolean;
   /** Whether the remote address is a loopback address. */
   readonly sameHost: boolean;
@@ -165,9 +172,9 @@ export interface SocketAcceptor {
   /** Length of the longest packet that a peer sends, in bytes. */
   readonly packetBytesMax: number;
   /**
-   * Whether `subprotocol`, from a peer's WebSocket handshake, shows that the peer knows the cluster's secret.
-   * Call this before the socket opens, and refuse the socket if the result is false. Always true while the
-   * transport is not running.
+   * Whether a peer knows the cluster's secret. The proof is the `subprotocol` of the peer's WebSocket
+   * handshake. Call this before the socket opens, and refuse the socket if the result is false. Always true
+   * while the transport is not running.
    */
   admits(subprotocol: string | undefined): boolean;
   /** Takes over a socket that has just opened. Closes it if the transport is not running. */

@@ -21,7 +21,7 @@ export interface TransportSettings {
   readonly channelName: string;
   /** The secret of the cluster, if it has one. */
   readonly secret?: Secret | undefined;
-  /** For brokers only; see `BrokerOptions`. */
+  /** The name of the cluster. Only broker transports use it; see `BrokerOptions`. */
   readonly clusterName?: string;
   readonly dev?: boolean;
   /** The URLs of the brokers that the transport uses. */

@@ -112,9 +112,9 @@ export class MemoryHub {
   }
 
   /**
-   * Blocks packets between nodes of different groups, also for nodes that start later. Nodes that are not
-   * named form another group. With `cut: true` it also cuts the paths between the groups. Replaces an earlier
-   * partition.
+   * Blocks packets between the groups, replacing any earlier partition. All unlisted nodes form one extra
+   * group. The partition also applies to nodes that start later. `cut: true` also breaks the paths between
+   * the groups (see `cut()`).
    */
   partition(groups: readonly (readonly string[])[], options: { cut?: boolean } = {}): void {
     this.#groups = new Map(groups.flatMap((group, index) => group.map((nodeId) => [nodeId, index] as const)));
@@ -297,8 +297,7 @@ class MemoryTransport implements ClusterTransport {
   start(sink: TransportSink): Promise<void> {
     this.inbox.sink = sink;
     this.#hub.join(this);
-    // `join` has queued the `peerSeen` events for the other nodes. The inbox delivers in order, so discovery
-    // ends after these events.
+    // Queues the end of discovery behind the `peerSeen` events that `join` has just queued.
     this.inbox.add(this.inbox.clock.now(), () => void (this.isDiscovering = false));
     return Promise.resolve();
   }

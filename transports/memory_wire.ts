@@ -27,7 +27,7 @@ export interface FaultPlan {
   readonly queueBytesMax: number;
 }
 
-/** No faults: all packets arrive in the next turn. */
+/** No faults: all packets arrive in the next turn of the event loop. */
 export const NO_FAULTS: FaultPlan = {
   lossProbability: 0,
   duplicationProbability: 0,
@@ -110,7 +110,7 @@ export class Wire {
     return this.#lastArrivalMs;
   }
 
-  /** Returns how many bytes have not left the sender at `nowMs`. */
+  /** Returns how many bytes are still queued at the sender at time `nowMs`. */
   queuedBytes(nowMs: number): number {
     for (let next = this.#leaving.front(); next !== undefined && next.atMs <= nowMs;) {
       this.#leavingBytes -= next.bytes;

@@ -54,8 +54,8 @@ export interface WsTransportOptions {
   /** The URL path on which nodes accept sockets of peers. Default: `/cluster`. */
   readonly channelName?: string;
   /**
-   * The address (`ws://host:port`) at which peers can dial this node, or a function that returns the address
-   * once known. Peers pass the address on to other nodes. Default: none, so this node has to dial the others.
+   * The address (`ws://host:port`) at which peers can dial this node. Pass a function if the address is not
+   * known yet. Peers pass the address on to other nodes. Default: none, so this node has to dial its peers.
    */
   readonly advertise?: string | (() => string | undefined);
   /**
@@ -68,7 +68,7 @@ export interface WsTransportOptions {
    * connection on which it arrives. On Bun, the server's `messageBytes` limit also applies. Default: 262,144.
    */
   readonly packetBytesMax?: number;
-  /** For connections to `wss://` addresses; see `DialOptions.tls`. */
+  /** The TLS settings for dialling `wss://` addresses; see `DialOptions.tls`. */
   readonly tls?: TlsFiles | undefined;
   /** Opens sockets. Default: the dialer of the runtime. */
   readonly dialer?: Dialer;
@@ -248,7 +248,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.#book.reached(nodeId);
     this.#learn(path);
     this.#tellLater();
-    // `prove()` must be the last step, because it may read a hello that closes the path.
+    // `prove()` must be the last step: it handles any hello that was held back, and doing so may close the
+    // path.
     path.prove();
   }
 
@@ -346,8 +347,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   #found(path: WsPath, nodeId: string): void {
     const loop = this.#loops.get(path);
     const url = path.hello?.url;
-    // Several nodes can share an address, for example behind a load balancer. The dialled address counts as
-    // unshared if the peer announces that address and this node does not.
+    // Several nodes can share an address, for example behind a load balancer. Assume that the dialled address
+    // leads only to this peer if the peer announces it and it is not also this node's address.
     loop?.found(nodeId, url !== undefined && url !== this.#ownUrl() && url === socketOrigin(loop.url));
   }
 
@@ -356,8 +357,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const reached = proven.flatMap(({ nodeId }) => nodeId ?? []);
     return this.#book.listed(reached).map(({ entry, nodeId }) => ({
       entry,
-      // `nodeId` is unknown if this node cannot dial `entry`. The peer at that address may have dialled this
-      // node, though, so look for a peer that has announced `entry` as its own address.
+      // If this node cannot dial the address `entry`, `nodeId` is undefined. In that case, look for a
+      // connected peer that has announced this address as its own.
       nodeId: nodeId ?? proven.find(({ hello }) => hello?.url === entry)?.nodeId,
     }));
   }

@@ -7,7 +7,10 @@ import type { NodeAddress } from "./node_list.ts";
 import { type Dialling, DialLoop } from "./ws_dial_loop.ts";
 import type { Hello } from "./ws_hello.ts";
 
-/** The maximum number of learnt addresses. Those with the most failures are evicted first. */
+/**
+ * The maximum number of addresses learnt from peers. The address with the most failed connection attempts is
+ * evicted first.
+ */
 const LEARNT_ADDRESSES_MAX = 256;
 
 export class AddressBook {
@@ -82,16 +85,19 @@ export class AddressBook {
     return [...this.#loops.values()].some(({ isTried }) => !isTried);
   }
 
-  /** Returns the configured address at which `nodeId` was found or is expected. */
+  /**
+   * Returns the address of the node `nodeId`. Looks only at configured addresses, not at those learnt from
+   * peers.
+   */
   urlOf(nodeId: string): string | undefined {
     for (const [url, loop] of this.#loops) if (loop.nodeId === nodeId && !loop.learnt) return url;
     return undefined;
   }
 
   /**
-   * Returns each configured address with the node that was found or is expected there. Omits this node. If
-   * several nodes were found at one address, as with a load balancer, any node may be behind it. That address
-   * is therefore also listed once for each connected node (`reachedIds`).
+   * Returns each configured address with the node that was found or is expected there. Omits this node. A
+   * shared address, such as a load balancer's, may lead to any node, so it also gets one entry for each
+   * connected node in `reachedIds`.
    */
   listed(reachedIds: readonly string[]): ListedNode[] {
     const configured = [...this.#loops].filter(([, { learnt }]) => !learnt);

@@ -20,8 +20,8 @@ const DIAL_TIMEOUT_MS = 5_000;
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5_000;
 /**
- * A warning is logged only if attempts have failed for this long. Nodes that have just started are usually
- * reached sooner.
+ * How long dialling must keep failing before a warning is logged. Brief failures are normal while nodes
+ * start.
  */
 const WARNING_AFTER_MS = 2_000;
 /**
@@ -104,7 +104,7 @@ export class DialLoop {
     return this.#nodeId;
   }
 
-  /** Whether more than one node was found at the address. */
+  /** Whether this address has led to different nodes, as a load balancer's address does. */
   get shared(): boolean {
     return this.#shared;
   }

@@ -14,7 +14,7 @@ export class PathTable {
   readonly #open = new Set<WsPath>();
   /** Accepted paths whose peers are not verified yet, the oldest first. */
   readonly #unproven = new Set<WsPath>();
-  /** All paths by the nodeId that their peers claim. The oldest claim comes first. */
+  /** Maps a nodeId to the paths whose peers claim to be that node, oldest claim first. */
   readonly #claims = new Map<string, Set<WsPath>>();
   readonly #proven = new Map<string, WsPath>();
 
@@ -27,8 +27,8 @@ export class PathTable {
   }
 
   /**
-   * Records that the peer of `path` claims `nodeId`. If there are now too many such claims, returns the path
-   * to close.
+   * Records that the peer of `path` claims `nodeId`. If too many unverified paths claim the nodeId of an
+   * already verified peer, returns one of these paths to close.
    */
   claim(path: WsPath, nodeId: string): WsPath | undefined {
     path.nodeId = nodeId;

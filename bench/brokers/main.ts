@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- brokers`: measures messages and streams between two servers that communicate through a
  * broker, and compares this library with plain publish/subscribe and with Socket.IO. The contenders take
- * turns. Runs on Node. Options:
+ * turns. This script itself runs on Node. Options:
  *   --runtimes LIST     runtimes to measure (default: bun,deno,node)
  *   --contenders LIST   what to measure (default: all; a partial run saves no results)
  *   --rounds N          measured rounds of each contender (default: 3)

@@ -16,8 +16,8 @@ export interface BrokerResult extends Provenance {
 }
 
 /**
- * The throughput aim is the lower of two values: `RAW_SHARE` times the throughput of plain publish/subscribe,
- * and `SOCKET_IO_TIMES` times Socket.IO's.
+ * A contender meets its target if it reaches this fraction of the throughput of plain publish/subscribe, or
+ * `SOCKET_IO_TIMES` times the throughput of Socket.IO.
  */
 const RAW_SHARE = 0.8;
 const SOCKET_IO_TIMES = 5;

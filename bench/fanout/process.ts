@@ -12,7 +12,7 @@ import { calibratedClock } from "../support/wall_clock.ts";
 import { cpuMs, serveCommands } from "../support/worker.ts";
 
 export interface Order {
-  /** The URL of the server to connect to, for the roles sender and clients. Empty for the other roles. */
+  /** The URL of the server to connect to. Empty unless the role of this process is `sender` or `clients`. */
   readonly url: string;
   /** The number of connected clients. */
   readonly connections: number;

@@ -14,7 +14,7 @@ export const CONTENDERS: readonly Contender[] = ["flotilla", "bare"];
 
 export interface Plan {
   readonly connections: number;
-  /** The duration of the measurement, in which clients neither send nor receive messages. */
+  /** How long the idle clients are measured. */
   readonly idleMs: number;
 }
 

@@ -23,7 +23,7 @@ export interface Plan {
 
 /** Heap usage in bytes, after all members have joined through a single node. */
 export interface Memory {
-  /** The bytes per membership on the node to which the members are connected. */
+  /** The bytes per channel membership, measured on the node that owns the connections. */
   readonly ownBytes: number;
   /** The bytes per channel on a node to which no member is connected. */
   readonly remoteBytesPerChannel: number;

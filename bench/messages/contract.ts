@@ -31,7 +31,7 @@ export interface Sender {
 export interface Contender {
   /** Starts the owner: the process to which the clients connect. */
   own(setup: Setup): Promise<Owner>;
-  /** Starts the sender. The clients `connectionIds` are already connected to the owner. */
+  /** Starts the process that sends the messages. The clients in `connectionIds` are already connected. */
   sendTo(peerUrl: string, connectionIds: readonly string[], setup: Setup): Promise<Sender>;
   /** Connects one client, which calls `received` for each message. */
   connect(

@@ -1,6 +1,6 @@
 /**
- * This library as a contender. By default it encrypts packets over brokers, but not over WebSockets on
- * loopback. Contenders named `sealed` always encrypt packets, and those named `unsealed` never do.
+ * Flotilla's configurations in the benchmark. By default, packets are encrypted over brokers, but not over
+ * loopback WebSockets. The `sealed` configurations always encrypt, and the `unsealed` ones never do.
  */
 import { type ClusterOptions, createCluster, type ServableCluster, serve } from "../../mod.ts";
 import type { Contender, Setup } from "./contract.ts";

@@ -32,7 +32,7 @@ export interface ThroughputOrder {
 }
 
 export interface PacedOrder {
-  /** The time between two calls. */
+  /** The interval between messages. */
   readonly intervalMs: number;
   readonly messages: number;
 }

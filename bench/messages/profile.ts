@@ -1,4 +1,4 @@
-/** Profiles the sender and the owner at full throughput. */
+/** Profiles two servers at full throughput: the sender of the messages, and the owner of the connections. */
 import { mkdirSync, readdirSync } from "node:fs";
 import process from "node:process";
 import type { Runtime } from "../../test/support/runtimes.ts";

@@ -1,8 +1,8 @@
 /**
- * A minimal hand-written contender for two servers that share a broker. Uses the same client libraries for
- * the brokers as Flotilla, publishes all messages of one turn of the event loop together, and answers with
- * the number of delivered messages. Like the relay (relay.ts) it handles no failures, limits no queues and
- * does not find out which server has a client.
+ * A minimal hand-written contender for two servers that share a broker. It uses the same broker libraries as
+ * Flotilla. The sending server publishes the messages of each event loop turn together. The receiving server
+ * replies with the number of delivered messages. Like relay.ts, this contender handles no failures, limits no
+ * queues and does not look up which server has a client.
  */
 import { AMQPClient } from "@cloudamqp/amqp-client";
 import { createClient } from "redis";

@@ -19,12 +19,12 @@ export interface PairResult extends Provenance {
 }
 
 /**
- * The throughput aim is the lower of two values: `RELAY_SHARE` times the relay's throughput, and
- * `SOCKET_IO_TIMES` times Socket.IO's.
+ * The target throughput is min(`RELAY_SHARE` × the relay's throughput, `SOCKET_IO_TIMES` × Socket.IO's
+ * throughput).
  */
 export const RELAY_SHARE = 0.8;
 export const SOCKET_IO_TIMES = 10;
-/** The aim for latency: the median arrival time is at most `LATENCY_TIMES` times that of the relay. */
+/** The latency target: the median latency is at most `LATENCY_TIMES` × the relay's median latency. */
 export const LATENCY_TIMES = 1.3;
 
 const HEAD = [
@@ -41,7 +41,7 @@ const HEAD = [
   "owner µs",
 ];
 
-/** Returns a Markdown table with one row per contender and runtime pair (sender and owner). */
+/** Returns a Markdown table. Each row shows one contender on one pair of runtimes. */
 export function table(results: readonly PairResult[]): string {
   const rows = results.flatMap((result) => Object.keys(result.rounds).map((name) => row(result, name)));
   return [HEAD, HEAD.map((_, index) => index < 2 ? "---" : "---:"), ...rows]
@@ -80,7 +80,7 @@ function show(value: number, digits: number): string {
   return Number.isNaN(value) ? "–" : rounded(value, digits).toFixed(digits);
 }
 
-/** Returns one line for each aim: the measured value, the aim, and whether it was met. */
+/** Returns one line per performance target, with the measured value and whether it meets the target. */
 export function aims(results: readonly PairResult[]): string[] {
   return results.flatMap(({ pair, rounds }) => {
     const own = rounds["flotilla"] ?? [];

@@ -1,4 +1,4 @@
-/** A node of the benchmark, which `trial.ts` starts as `process.ts ORDER`. ORDER is an `Order` as JSON. */
+/** A benchmark node. `trial.ts` starts this process with one argument: an `Order` as JSON. */
 import process from "node:process";
 import { createCluster, serve } from "../../mod.ts";
 import { percentile } from "../support/numbers.ts";

@@ -1,4 +1,4 @@
-/** Starts the nodes of a cluster, each in its own process, and kills their leader or sends it proposals. */
+/** Runs a cluster with one process per node. A trial kills the leader or sends proposals to the leader. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

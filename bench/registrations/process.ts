@@ -1,6 +1,6 @@
 /**
- * A node of the benchmark, which `trial.ts` starts as `process.ts ORDER`. ORDER is an `Order` as JSON.
- * Registers connections with fake sockets, and reports when it knows all connections of the cluster.
+ * A benchmark node. `trial.ts` starts this process with one argument: an `Order` as JSON. The node registers
+ * connections that have fake sockets, and reports when it knows all connections of the cluster.
  */
 import process from "node:process";
 import { createCluster, serve } from "../../mod.ts";

@@ -17,7 +17,7 @@ export interface ClusterResult extends Provenance {
   readonly million: Million;
 }
 
-/** The aim for registrations per second, including replication to all nodes. */
+/** The target number of registrations per second, including replication to all nodes. */
 export const PER_SECOND_AIM = 100_000;
 /** The aim for heap usage per route, in bytes, measured with a million routes. */
 export const ROUTE_BYTES_AIM = 100;

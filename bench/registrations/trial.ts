@@ -26,7 +26,7 @@ export interface Round {
   readonly unregister: Stretch;
 }
 
-/** The measurements with a million connections, a third of them on each node. */
+/** The results for a million connections, spread evenly over three nodes. */
 export interface Million {
   readonly routes: number;
   /**
@@ -36,7 +36,7 @@ export interface Million {
   readonly seconds: number;
   /** Each node's heap usage per route, in bytes. A node's local connections also count as routes. */
   readonly heapBytes: readonly number[];
-  /** Like `heapBytes`, but for resident memory. */
+  /** Each node's resident memory per route, in bytes. */
   readonly residentBytes: readonly number[];
   /**
    * `ownBytes`: the heap memory of a connection on its own node. `remoteBytes`: the heap memory that its
@@ -45,8 +45,8 @@ export interface Million {
   readonly ownBytes: number;
   readonly remoteBytes: number;
   /**
-   * How long the other nodes took to remove the third node's routes when it shut down, and for how long this
-   * blocked their event loops.
+   * Measured on the two remaining nodes after the third node shuts down. `dropMs` is how long they took to
+   * remove its routes. `dropPauseMs` is how long their event loops were blocked.
    */
   readonly dropMs: number;
   readonly dropPauseMs: number;

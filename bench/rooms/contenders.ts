@@ -8,7 +8,7 @@ export type Contender = (typeof CONTENDERS)[number];
 export interface RoomServer {
   /** Where clients connect. */
   readonly clientUrl: string;
-  /** Where the other servers connect. Empty if they need no URL. */
+  /** The URL at which other servers connect to this one. Empty if the servers do not connect directly. */
   readonly peerUrl: string;
   /** Sends a text message to all clients of all servers. */
   publish(text: string): unknown;
@@ -17,7 +17,7 @@ export interface RoomServer {
 
 export interface ServerOptions {
   readonly name: string;
-  /** The `peerUrl` of the first server. Empty for the first one. */
+  /** The `peerUrl` of the server that started first. Empty if this server is the first. */
   readonly firstUrl: string;
   readonly redisUrl: string;
 }

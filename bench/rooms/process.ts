@@ -61,7 +61,10 @@ export interface Latency {
 const HOST = "127.0.0.1";
 const ARRIVAL_MS_MAX = 30_000;
 const POLL_MS = 1;
-/** Each message starts with its publication timestamp, in microseconds since the Unix epoch. */
+/**
+ * The length of the timestamp at the start of each message. The timestamp is the time of publication, in
+ * microseconds since the Unix epoch.
+ */
 const TIME_DIGITS = 16;
 /** The length of `42["m","`, which precedes the text in each Socket.IO frame. */
 const SOCKET_IO_PREFIX = 8;

@@ -23,7 +23,7 @@ export interface RuntimeResult extends Provenance {
  */
 const BARE_SHARE_AIM = 0.9;
 const BARE_SHARE_AIM_IN_TURNS = 1;
-/** The aim for the delivery rate, as a multiple of Socket.IO's rate. */
+/** The target delivery rate, as a multiple of Socket.IO's rate. */
 const SOCKET_IO_AIM = 3;
 
 const speed = ({ deliveriesPerSecond }: Round): number => deliveriesPerSecond;

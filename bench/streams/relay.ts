@@ -1,8 +1,8 @@
 /**
- * A minimal hand-written contender. For each client the source opens a WebSocket to the relay, which forwards
- * all messages unchanged. The source pauses while too many bytes are buffered in the source or in the relay.
- * After the last chunk the source sends `end`, and the relay answers `done` when it has sent everything. It
- * does not handle failures.
+ * The benchmark's baseline: a minimal relay without failure handling. The source opens one WebSocket to the
+ * relay per client, and the relay forwards all messages unchanged. The source pauses while either side has
+ * too many bytes buffered. After the last chunk, the source sends `end`. The relay answers `done` when it has
+ * sent everything.
  */
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { type ClientWebSocket, openClientWebSocket } from "../../src/lib/client_websocket.ts";
@@ -71,7 +71,7 @@ export async function sourceWithRelay(peerUrl: string, connectionIds: readonly s
   };
 }
 
-/** The source's WebSocket to the relay. There is one for each client. */
+/** A WebSocket from the sending process to the relay. It carries the data for one client. */
 class RelayedEnd {
   readonly #socket: ClientWebSocket["webSocket"];
   #waits = false;

@@ -46,8 +46,8 @@ export const MEMORY_CASES: readonly MemoryCase[] = [
 ];
 
 /**
- * The results for one pair of runtimes. The benchmark cases take turns, one round at a time. So round n of
- * every case ran at about the same time, which makes these rounds comparable.
+ * The results for one pair of runtimes. All benchmark cases run round 1, then all run round 2, and so on.
+ * Rounds with the same number therefore run under similar load and can be compared.
  */
 export interface PairResult extends Provenance {
   /** The runtimes of the sending node and the clients' node: `node > bun`, or just `bun` if both use Bun. */
@@ -126,7 +126,7 @@ export function memoryTable(results: readonly PairResult[]): string {
   return markdownTable(head, rows, 2);
 }
 
-/** Returns one line for each aim: the measured value, the aim, and whether it was met. */
+/** Returns one line per performance target, with the measured value and whether it meets the target. */
 export function aims(results: readonly PairResult[]): string[] {
   return results.flatMap((
     result,

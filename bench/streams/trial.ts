@@ -1,4 +1,4 @@
-/** Starts the processes of one contender on two runtimes and measures them in rounds. */
+/** Runs the stream benchmark for one implementation: starts its processes and measures several rounds. */
 import { ROOT, type Runtime } from "../../test/support/runtimes.ts";
 import { startOn } from "../support/start.ts";
 import type { Worker } from "../support/worker.ts";

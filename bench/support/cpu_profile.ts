@@ -14,7 +14,7 @@ interface ProfileNode {
 interface CpuProfile {
   readonly nodes: readonly ProfileNode[];
   readonly samples: readonly number[];
-  /** For each sample the time since the previous one, in microseconds. */
+  /** The time between each sample and the previous one, in microseconds. */
   readonly timeDeltas: readonly number[];
 }
 

@@ -54,7 +54,7 @@ export function markdownTable(
     .map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
 
-/** Returns the word that reports whether an aim was met. */
+/** Returns "met" or "missed", to report whether a benchmark reached its target. */
 export function met(yes: boolean): string {
   return yes ? "met" : "missed";
 }

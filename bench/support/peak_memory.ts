@@ -16,7 +16,7 @@ export class PeakMemory {
     this.#polling = setInterval(() => this.#poll(), POLL_MS);
   }
 
-  /** Stops polling. Returns the largest growth since the call of `begin()`, in bytes. */
+  /** Stops polling. Returns the peak growth of resident memory since `begin()`, in bytes. */
   end(): number {
     clearInterval(this.#polling);
     this.#poll();

@@ -25,7 +25,10 @@ export interface StartOptions {
   readonly profile?: { readonly folder: string; readonly name: string } | undefined;
 }
 
-/** Starts `file` on a runtime as a worker (see worker.ts) that can collect garbage and open many sockets. */
+/**
+ * Starts `file` as a worker process (see worker.ts). Enables manual garbage collection and raises the limit
+ * on open files.
+ */
 export async function startOn({ runtime, file, args, profile }: StartOptions): Promise<Worker> {
   const [command, before] = commandFor(runtime, file, args);
   const profiling = profile === undefined

@@ -9,7 +9,7 @@ const ANSWER_MS_MAX = 60_000;
 const STOP_MS_MAX = 15_000;
 const ERRORS_CHARS_MAX = 8_192;
 
-/** The functions that a worker runs, by the name of the command. Their results are sent back. */
+/** A worker's command handlers, by command name. The worker sends each result to its parent process. */
 export type Commands = Readonly<Record<string, (argument: never) => unknown>>;
 
 export interface Worker extends AsyncDisposable {
@@ -109,7 +109,8 @@ export async function serveCommands(
     }
   }
   await stop();
-  // Exit explicitly: a library under test may leave handles open. CPU profiles are still written.
+  // Exit explicitly: a library under test may leave handles open. `process.exit()` does not prevent the
+  // runtime from writing a CPU profile.
   process.exit(0);
 }
 

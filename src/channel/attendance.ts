@@ -5,12 +5,12 @@ import type { Member } from "./contract.ts";
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
   /**
-   * The details of one of this person's connections. Once all connections are gone, this is the one that left
-   * last. `awaited()` and the `leave` event report it.
+   * The `Member` that `awaited()` and the `leave` event report. It describes one of the user's connections,
+   * or the last connection to leave if none remains.
    */
   member: Member;
   connections: number;
-  /** The end of the grace period for reconnecting, in `Clock.now()` milliseconds. */
+  /** When this person's grace period for reconnecting ends, in `Clock.now()` milliseconds. */
   awaitedUntil: number;
   /** The timer that emits `leave` when the grace period ends. Set only while the person has no connection. */
   absence: Timer | undefined;
@@ -20,20 +20,24 @@ interface Place {
   /** The key in `#people` of the person to whom the connection belongs. */
   readonly person: string;
   readonly member: Member;
-  /** Set if the connection's node has failed: when that node went silent, in `Clock.now()` milliseconds. */
+  /**
+   * The time at which the connection's node went silent, in `Clock.now()` milliseconds. Undefined unless that
+   * node has failed.
+   */
   lostAt?: number;
 }
 
 /**
- * Derives per-person `join` and `leave` events from the connections in one channel. A person leaves when
- * their last connection is explicitly removed, or after a grace period (`leaveDelayMs`) without a connection.
+ * Emits the `join` and `leave` events of one channel, once per person. A person is a user, or a connection
+ * that has no user. A person leaves when their last connection is explicitly removed, or after `leaveDelayMs`
+ * without a connection.
  */
 export class Attendance {
   readonly #clock: Clock;
   readonly #leaveDelayMs: number;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
-  /** Maps each connectionId to the connection's `Member` and to a key in `#people`. */
+  /** The connections in the channel, by connectionId. */
   readonly #places = new Map<string, Place>();
 
   /** `present` lists the channel's initial members. `emit` is not called for them. */
@@ -50,9 +54,9 @@ export class Attendance {
   }
 
   /**
-   * Must be called when a connection has joined the channel, and when its details have changed. If the person
-   * is new, `isNews` decides whether `join` is emitted. `isNews` is false while this node is still learning
-   * who the members are.
+   * Must be called when a connection joins the channel or changes its details. Emits `join` if the
+   * connection's user is new to the channel and `isNews` is true. `isNews` is false while this node is still
+   * learning who the members are.
    */
   present(member: Member, isNews: boolean): void {
     if (this.#came(member) && isNews) this.#emit("join", member);
@@ -109,12 +113,14 @@ export class Attendance {
     this.#places.clear();
   }
 
-  /** Adds or updates a connection. Returns true if the person it belongs to is new to the channel. */
+  /**
+   * Adds or updates a connection. Returns true if this adds a new person (see `personOf()`) to the channel.
+   */
   #came(member: Member): boolean {
     const { connectionId } = member;
     const key = personOf(member);
     const earlier = this.#places.get(connectionId)?.person;
-    // The connection may belong to another user now, if its id was registered again.
+    // Another user may have connected with the same connectionId.
     if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);
     const person = this.#people.get(key);
     this.#places.set(connectionId, { person: key, member });

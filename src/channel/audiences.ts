@@ -90,8 +90,8 @@ export class Audiences {
         if (!partitions.frame(session, frame)) this.#memberReplication.frame(session, frame);
       },
       down: (session, reason, silentMs) => {
-        // When this node shuts down, the peer's clients stay in their channels. Stops the presence listeners
-        // so that they get no false `leave` events.
+        // If this node is the one that stops, the peer's clients have not left their channels. Stopping
+        // presence prevents false `leave` events for those clients.
         if (reason === "stopping") this.#presence.stop();
         if (reason === "timeout" || reason === "restarted") {
           this.#presence.nodeLost(session.nodeId, silentMs);
@@ -221,7 +221,7 @@ export class Audiences {
     return this.#subscriptions.isHeard(audience);
   }
 
-  /** Adds an in-process listener to an audience. Returns a function that removes it. */
+  /** Adds an in-process listener to an audience. Returns a function that removes the listener. */
   listen(audience: string): () => void {
     return this.#subscriptions.listen(audience);
   }

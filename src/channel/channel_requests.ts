@@ -37,8 +37,8 @@ export class ChannelRequests {
   /** Calls the handler `name` of a node, which may be this one. */
   async call(nodeId: string, name: string, args: unknown, options?: NodeRequestOptions): Promise<unknown> {
     if (nodeId === this.#nodeId) {
-      // Defer the handler: if the caller is a `message` listener or a sink, a publication is being delivered,
-      // and its recipients must not change.
+      // Defer the handler, because it may change a channel's members. The caller may be a `message` listener
+      // or a sink, which runs while this node is delivering a publication to those members.
       await Promise.resolve();
       return await this.#handlers[name]?.(args);
     }

@@ -137,7 +137,10 @@ export class Channels {
     this.#audiences.stop();
   }
 
-  /** Checks the replicated tables: see `Audiences.verify`. */
+  /**
+   * Runs one step of a recount of the subscriptions and channel members. Returns how many counts it
+   * corrected.
+   */
   verify(): number {
     return this.#audiences.verify();
   }
@@ -148,7 +151,7 @@ export class Channels {
 
   // --- Publishing ---
 
-  /** Sends a message to all connections of the nodes that `nodesOf` returns. */
+  /** Sends a message to every connection on the selected nodes. `nodesOf` returns the ids of these nodes. */
   async broadcast(
     data: string | Uint8Array,
     nodesOf: () => Iterable<string>,
@@ -382,8 +385,8 @@ export class Channels {
     let denied: number | undefined;
     for (;;) {
       const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
-      // Never retries a route whose owner has answered `not-found`, because that could loop forever. `denied`
-      // is that route's stamp. If the client has reconnected, its route has a new stamp and is tried.
+      // `denied` is the stamp of the last route that failed with `not-found`. Retrying that route could loop
+      // forever. A client that has reconnected has a route with a new stamp.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);

@@ -88,9 +88,9 @@ export interface Channel {
    * Ends a connection's subscription and revokes its right to publish in the channel. Resolves with false if
    * the connection was not subscribed.
    *
-   * This call can race with a client that is reconnecting or moving to another node. The call may unsubscribe
-   * the old socket and resolve with true, while the client subscribes on its new socket. To end the new
-   * subscription, call `remove` again after this node has learned of the new socket.
+   * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
+   * this call resolves with true. To end the new subscription, call `remove` again after this node has
+   * learned of the new socket.
    *
    * To keep a client out, do two things before you call `remove`: make `authorize` refuse the subscription,
    * and omit the channel from the `channels` of the client's identity.
@@ -119,8 +119,8 @@ export interface Channel {
 }
 
 /**
- * All connections of one user, on all nodes. When a connection opens on another node, it is included after a
- * short delay, usually a few milliseconds.
+ * All connections of one user, on all nodes. This node learns of new connections on other nodes after a short
+ * delay, usually a few milliseconds.
  */
 export interface User {
   readonly userId: string;

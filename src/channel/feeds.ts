@@ -6,7 +6,9 @@ import type { Clock, Timer } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { ChannelPresence } from "./audiences.ts";
 
-/** After this many frames in one turn of the event loop, the remaining clients wait for a later turn. */
+/**
+ * After sending this many presence frames, the node yields to the event loop before it serves more clients.
+ */
 const TURN_FRAMES = 10_000;
 
 /** A position in the linked list of a channel's events. `event` is undefined at the end of the list. */
@@ -42,7 +44,10 @@ export class Feeds {
   readonly #send: (outbox: Outbox, frame: Bytes) => void;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
-  /** The watchers that wait for a later turn. The watcher that has waited longest comes first. */
+  /**
+   * The watchers with unsent events, longest waiting first. They are served in a later turn of the event
+   * loop.
+   */
   readonly #behind = new Set<Watcher>();
   #framesInTurn = 0;
   #nextTurn: Timer | undefined;
@@ -80,7 +85,7 @@ export class Feeds {
     this.#feeds.delete(name);
   }
 
-  /** Sends a client its unsent events of a channel now. */
+  /** Sends the pending events of channel `name` to one client now. */
   flush(name: string, sink: ConnectionSink): void {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
     if (watcher !== undefined) this.#catchUp(watcher);
@@ -95,8 +100,8 @@ export class Feeds {
     const next = {};
     feed.end.event = { frame, next };
     feed.end = next;
-    // Sending can evict a slow client, whose sink may unregister its connection at once. That must not happen
-    // during the membership change that caused this event.
+    // Sends in a microtask, after the current membership change has finished. Sending can evict a slow
+    // client, which would start another membership change.
     queueMicrotask(() => this.#fanOut(feed));
   }
 

@@ -36,14 +36,14 @@ export class MemberLists {
   readonly #audiences: Audiences;
   readonly #requests: ChannelRequests;
   readonly #feeds: Feeds;
-  /** For each channel, the member query in flight and the one queued behind it. */
+  /** For each channel, the query in flight for its member list, and the next query if one is queued. */
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
   /**
    * Resolves when the next member list may be encoded. Its value is the number of characters encoded since
    * the node last yielded to the event loop.
    */
   #encoding = Promise.resolve(0);
-  /** For each channel, the pending JSON text of the most recently requested member list. */
+  /** For each channel, the promise of the last member list that is waiting to be encoded as JSON. */
   readonly #lastTexts = new Map<string, Promise<string>>();
 
   constructor(
@@ -76,9 +76,10 @@ export class MemberLists {
   }
 
   /**
-   * Like `ofChannel`, but resolves with JSON text for a client. If all clients of a large channel ask at once,
-   * the replies can add up to gigabytes, so the encoding is spread over many turns of the event loop.
-   * `checkWanted` runs just before this reply is encoded, and must throw if the client has disconnected.
+   * Resolves with a channel's members as JSON text for a client. Concurrent calls are spread over many turns
+   * of the event loop, because their replies can add up to gigabytes.
+   *
+   * `checkWanted` runs just before the reply is encoded, and must throw if the client has disconnected.
    */
   async forClient(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
     checkChannelName(name);
@@ -88,12 +89,12 @@ export class MemberLists {
     const enqueue = (): Promise<string> =>
       this.#paced(() => {
         checkWanted();
-        // The list must not overtake the `join` and `leave` events that it already reflects.
+        // Sends the pending `join` and `leave` events first, because the list already includes these changes.
         this.#feeds.flush(name, sink);
         return JSON.stringify(presence?.members() ?? listed);
       });
-    // Waits for the channel's previous list before entering the encoding queue that all channels share. This
-    // way, many requests for one channel cannot starve other channels.
+    // All channels share one encoding queue. Each channel has at most one member list in that queue, so many
+    // requests for one channel cannot starve the other channels.
     const text = this.#lastTexts.get(name)?.then(enqueue, enqueue) ?? enqueue();
     this.#lastTexts.set(name, text);
     try {
@@ -135,7 +136,7 @@ export class MemberLists {
     return current;
   }
 
-  /** Lists an audience's connections by querying every node that may have subscribers. */
+  /** Lists the connections of a channel or user, by querying every node that may have some. */
   async #listed(audience: string, failed: (thrown: unknown) => void): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();

@@ -75,8 +75,8 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     const members = attendance?.awaited() ?? [];
     for (const id of this.#members.get(channel) ?? []) {
-      // A dead node's members vanish from the table at once, but appear in `awaited()` only in a later turn
-      // of the event loop. In between, `memberOf()` still finds them.
+      // When a node dies, `#member()` stops finding its members at once, but `awaited()` lists them only in a
+      // later turn of the event loop. `memberOf()` covers this gap.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
@@ -84,8 +84,8 @@ export class Presence {
   }
 
   /**
-   * Calls `listener` when somebody joins or leaves the channel. The membership change is still in progress
-   * then, so `listener` must defer anything that can run the application's code.
+   * Calls `listener` when a member joins or leaves the channel. `listener` runs in the middle of the update,
+   * so it must not call application code synchronously.
    */
   watch(channel: string, leaveDelayMs: number, listener: PresenceListener): Unsubscribe {
     let watch = this.#watches.get(channel);
@@ -121,8 +121,8 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // The winning entry says `LEFT`, but a second node also has an entry for this member. So the member has
-    // moved to the second node and is still present. The old node will delete its `LEFT` entry shortly.
+    // Ignores one node's `LEFT` entry if a second node also has an entry for this member: the member has only
+    // moved to the second node. The first node will delete its entry shortly.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);

@@ -66,9 +66,8 @@ export class Subscriptions {
   }
 
   /**
-   * Returns how far a peer must have applied the change log of `claims` to know that this node subscribes to
-   * the audience (a channel or a user). The result is a sequence number, or 0 if the audience has no local
-   * connections or listeners.
+   * Returns a position in the change log of `claims`. A peer that has reached this position knows that this
+   * node subscribes to the channel or user `name`. Returns 0 if `name` has no local subscribers.
    */
   changeOf(name: string): number {
     return this.#audiences.get(name)?.change ?? 0;
@@ -83,7 +82,7 @@ export class Subscriptions {
     return this.#ofConnection.get(outbox) ?? new Set();
   }
 
-  /** Adds a connection, or replaces its subscription. */
+  /** Subscribes a connection to the audience `name`. Replaces the subscription if it already exists. */
   add(name: string, subscription: Subscription): void {
     const { outbox } = subscription;
     this.#audience(name).subscriptions.set(outbox, subscription);

@@ -20,9 +20,8 @@ export type NextStep =
   | { readonly kind: "retry" };
 
 /**
- * Decides whether the client ends, retries or follows a redirect after a connection has closed. `from` is the
- * URL of that connection. If the client's authorization has expired, it reconnects with new credentials. It
- * does not follow redirects from `wss:` to `ws:`.
+ * Decides whether the client ends, retries or follows a redirect after its connection to `from` has closed.
+ * The client retries if its credentials have expired. It never follows a redirect from `wss:` to `ws:`.
  */
 export function afterClose({ code, reason, redirect }: ClientClose, from: URL): NextStep {
   if (FINAL.has(code) && reason !== EXPIRED) return { kind: "end" };

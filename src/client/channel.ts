@@ -48,8 +48,8 @@ interface Events {
 export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" }>;
 
 /**
- * Makes a request to the node. If `isOnce` is true, the request is sent only on the current connection. It
- * fails if there is none, and it is never repeated on another connection.
+ * Sends a request to the node. If `isOnce` is true, the request is not retried after a reconnect, and fails
+ * if the client is not connected.
  */
 export type Ask = (
   topic: number,
@@ -122,9 +122,9 @@ export class Channel implements ClientChannel {
   }
 
   async members(): Promise<Member[]> {
-    // Members may join or leave while this method awaits the list, so it records those events and applies
-    // them to the list afterwards. `changes` holds the latest event per user or anonymous connection: the
-    // member for `join`, null for `leave`.
+    // Records the joins and leaves that happen while the request is in flight, to apply them to the returned
+    // list. `changes` holds the latest event per user or anonymous connection: the member for `join`, null
+    // for `leave`.
     const changes = new Map<string, Member | null>();
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
@@ -182,13 +182,13 @@ export class Channel implements ClientChannel {
       if (isNew) this.#events.emit("subscribed", { recovered: false });
     } catch (thrown) {
       const error = thrown as FlotillaError;
-      // `node-lost` needs no retry here, because the client resubscribes whenever it reconnects.
+      // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else {
-        // The client now gives up the subscription. If a newer subscribe request was already sent, the node
-        // may still grant that request, so the client must also unsubscribe.
+        // The client gives up the subscription. If it has sent a newer subscribe request, it also
+        // unsubscribes, in case the node grants that request.
         if (number < this.#lastNumber) void this.#leave();
         this.#removed(error);
       }
@@ -219,8 +219,7 @@ export class Channel implements ClientChannel {
       this.#events.emit("message", frame);
     } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
     else {
-      // A subscribe request in flight could put the client back into the channel, so send an unsubscribe
-      // request after it.
+      // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
     }

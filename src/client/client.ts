@@ -56,7 +56,7 @@ export class Client implements FlotillaClient {
   #attempts = 0;
   /** The backoff timer for the next reconnect attempt. */
   #pause: Timer | undefined;
-  /** Aborts the current attempt to reconnect. Undefined if there is none. */
+  /** The controller for aborting the current reconnect attempt. Undefined if no attempt is running. */
   #attempt: AbortController | undefined;
   /** Whether the application has called `reconnect()` and the old connection has not closed yet. */
   #isReplacing = false;
@@ -154,7 +154,8 @@ export class Client implements FlotillaClient {
 
   close(code: number = CLOSE.normal, reason = ""): void {
     if (this.#ended) return;
-    // Emits `close` asynchronously, so that it is the last event even if a listener has called this method.
+    // A listener of another event may be calling this method. The microtask makes sure that `close` is the
+    // last event.
     if (this.#connection === undefined) queueMicrotask(() => this.#end({ code, reason }));
     else this.#connection.close(code, reason);
     this.#stop();
@@ -357,8 +358,8 @@ export class Client implements FlotillaClient {
       if (!isLatest()) return;
       this.#attempt = undefined;
       const code = thrown instanceof FlotillaError ? thrown.code : "node-lost";
-      // If the credentials have expired, the client tries again, because the next call of `query` may return
-      // new ones.
+      // Expired credentials are not a final error if the application has a `query` callback. The callback may
+      // supply fresh credentials for the next attempt.
       const hasExpired = closeOf(thrown)?.reason === EXPIRED && this.#settings.query !== undefined;
       if (FINAL.has(code) && !hasExpired) {
         // The `close` event needs a close code. Errors that have none of their own are reported as 1002

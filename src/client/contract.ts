@@ -100,8 +100,8 @@ export interface ConnectOptions {
 }
 
 /**
- * The argument of `ConnectOptions.onConnect`. This object sends messages immediately. Messages sent through
- * the `FlotillaClient` wait until `onConnect` has finished.
+ * The connection that is passed to `ConnectOptions.onConnect`. Messages sent through this connection go out
+ * immediately, while messages sent through the `FlotillaClient` wait until `onConnect` has finished.
  */
 export type NewConnection = Pick<FlotillaClient, "connectionId" | "nodeId" | "request"> & {
   /** Sends one message. Returns false, and does not send the message, if the connection has ended. */
@@ -115,12 +115,12 @@ export interface RequestOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Describes why a client or one of its connections closed. */
+/** Describes why a client lost its connection or ended. */
 export interface ClientClose {
   /** A WebSocket close code. 1006: the connection closed abnormally. 1002: the node violated the protocol. */
   readonly code: number;
   readonly reason: string;
-  /** The URL of another node, if the node was shutting down and named one. */
+  /** The URL of the node to which the client was redirected, if any. */
   readonly redirect?: string;
 }
 
@@ -226,9 +226,9 @@ export interface FlotillaClient extends AsyncDisposable {
    */
   on<Name extends keyof ClientEvents>(name: Name, listener: (event: ClientEvents[Name]) => void): Unsubscribe;
   /**
-   * Ends the client. Messages that were given to an open connection are still sent. Streams that have not
-   * arrived completely fail with `node-lost`. `code` may be 1000 (the default) or 3000 to 4999; other codes
-   * become 4000. `reason` is cut to 123 bytes of UTF-8.
+   * Closes the client permanently. Messages that are already in the socket's buffer are still sent. Streams
+   * that have not arrived completely fail with `node-lost`. `code` may be 1000 (the default) or 3000 to 4999;
+   * other codes become 4000. `reason` is cut to 123 bytes of UTF-8.
    */
   close(code?: number, reason?: string): void;
 }
@@ -257,19 +257,22 @@ export interface ClientChannel {
   members(): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**
-   * Called when a member joins or leaves. A user with several connections joins only once, and leaves only
-   * after the last of them has gone.
+   * Calls `listener` when a member joins or leaves. A user with several connections joins only once, and
+   * leaves only after the last connection has gone.
    *
-   * To get these events, call `subscribe()`, even if a server has added the client to the channel. While a
-   * `join` or `leave` listener is registered, subscribing has two more requirements: the channel must have
-   * the option `presence`, and `authorize` must allow the action `presence`.
+   * To get these events, call `subscribe()`, even if a server has added the client to the channel. With a
+   * `join` or `leave` listener, subscribing succeeds only if the channel has the option `presence` and
+   * `authorize` allows the action `presence`.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**
    * Called when the client has subscribed, the first time and after each reconnect. Use it to load the
-   * channel's history and members. Also called if the client may have missed events while connected, because
-   * two nodes lost contact or because the client read too slowly to get a `join` or `leave`. `recovered` is
-   * always false in this version: missed messages are not replayed.
+   * channel's history and members.
+   *
+   * Also called if a connected client may have missed events. This happens when two nodes lose contact, or
+   * when a node drops a `join` or `leave` event for a slow client.
+   *
+   * `recovered` is always false in this version: missed messages are not replayed.
    */
   on(event: "subscribed", listener: (event: { readonly recovered: boolean }) => void): Unsubscribe;
   /**
@@ -281,7 +284,7 @@ export interface ClientChannel {
 
 /** How much of a stream has been read. */
 export interface IncomingProgress {
-  /** The number of bytes that the reader has taken. The sender's progress shows the same number. */
+  /** The number of bytes that the application has read. The sender's progress shows the same number. */
   readonly bytes: number;
   /** The length of the whole stream in bytes; null if the sender did not give it. */
   readonly totalBytes: number | null;
@@ -327,7 +330,9 @@ export interface IncomingStream {
    * Reads the whole stream as text. Rejects with the error of `readable`, or `malformed` if it is not UTF-8.
    */
   text(): Promise<string>;
-  /** Stops the sender. Pending and later reads fail with `aborted`. Idempotent. */
+  /**
+   * Cancels the stream and tells the sender to stop. Pending and later reads fail with `aborted`. Idempotent.
+   */
   cancel(reason?: string): void;
 }
 

@@ -44,8 +44,8 @@ export class Dialler {
   }
 
   /**
-   * Whether a configured URL may be reachable. While this machine is offline, only loopback URLs are
-   * reachable.
+   * Whether at least one configured URL may be reachable. While this machine is offline, only loopback URLs
+   * are reachable.
    */
   get isAnyHomeReachable(): boolean {
     return this.#homes.some(isReachable);

@@ -19,17 +19,17 @@ const CREDIT_BYTES = 131_072;
  */
 const CREDIT_CHUNKS = 1_024;
 /**
- * When the application reads a chunk, the client sends a credit if it has sent none for this many
- * milliseconds. Otherwise, the node would mistake a slow reader for a stalled one and end the stream.
+ * Reading a chunk also triggers a credit if the last credit is this many milliseconds old. Without these
+ * credits, the node would mistake a slow reader for a stalled one and end the stream.
  */
 const CREDIT_MS = 1_000;
 
 /**
- * How many small credits (below `CREDIT_BYTES`) are sent without delay in each time slot of 100 ms. Later
- * credits of the slot wait 4 ms and are merged. Without this limit, a fast reader in a browser or on Bun
- * would send a credit for every chunk, because these runtimes handle each message in a separate turn of the
- * event loop. The first credits of each slot are sent without a timer, because browsers delay the timers of
- * background pages by up to a minute.
+ * The maximum number of small credits (below `CREDIT_BYTES`) that are sent immediately in each 100 ms slot.
+ * Further credits wait 4 ms and are merged.
+ *
+ * Without this limit, a fast reader in a browser or on Bun would send a credit for every chunk. Delaying
+ * every credit would not work either, because timers in background pages can fire a minute late.
  */
 const PROMPT_CREDITS_MAX = 32;
 const PROMPT_SLOT_MS = 100;

@@ -11,9 +11,8 @@ import { ServerConnection } from "./server_connection.ts";
  * Opens a WebSocket and waits for the node's `hello` frame. The caller must call `start()` on the result. On
  * failure, closes the socket and rejects with the same errors as `connect()`.
  *
- * The parameter `complete` is a promise of the URL to open: `url` plus the query parameters from the
- * application's `query` function. Error messages show `url` without its query, because the query may contain
- * credentials.
+ * `complete` resolves to the URL to open: `url` plus the application's query parameters. Error messages omit
+ * the query, which may contain credentials.
  */
 export function openConnection(
   url: URL,
@@ -98,7 +97,8 @@ class Attempt {
   #onOpen = (): void => {
     const webSocket = this.#webSocket;
     if (webSocket === undefined || this.#settled) return;
-    // Most runtimes close a socket with the wrong protocol themselves, without giving the reason.
+    // If the subprotocol is wrong, most runtimes never get here: they close the socket without giving a
+    // reason.
     if (webSocket.protocol !== SUBPROTOCOL) {
       return this.#fail("unsupported", `the server does not speak ${SUBPROTOCOL}`);
     }

@@ -17,7 +17,7 @@ interface Pending {
   readonly settle: (data: ReplyData) => void;
   /** Sends the request. Returns false if the connection is not open. */
   readonly send: (connection: ServerConnection) => boolean;
-  /** The connection on which the request was sent last. Undefined while the request waits in the queue. */
+  /** The connection that most recently carried the request. Undefined while the request is queued. */
   connection: ServerConnection | undefined;
   /** Whether the request must not be repeated on another connection. */
   readonly isOnce: boolean;

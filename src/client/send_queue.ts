@@ -1,7 +1,7 @@
 import { utf8 } from "../lib/bytes.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
-/** Each message counts against the queue's limit with its length plus this many bytes. */
+/** The bytes that are added to each message's length when computing the size of the queue. */
 const MESSAGE_OVERHEAD_BYTES = 64;
 
 /** Sends one message. Returns false, and sends nothing, if the connection is not open. */
@@ -22,8 +22,8 @@ export class SendQueue {
   }
 
   /**
-   * Adds `send`, the function that sends `data`. Returns false, and adds nothing, if `data` would exceed the
-   * limit of the queue.
+   * Queues a message. `flush()` later calls `send` to send it. Returns false if the queue has no room for
+   * `data`.
    */
   add(data: string | Uint8Array, send: Send): boolean {
     const { byteLength } = typeof data === "string" ? utf8(data) : data;

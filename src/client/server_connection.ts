@@ -84,8 +84,7 @@ export class ServerConnection implements StreamFeedback {
     this.#socket = socket;
     this.#settings = settings;
     this.#watch = new SilenceWatch(settings.clock, settings.heartbeatTimeoutMs, socket, () => {
-      // Does not drop a socket that is closing, because it may still be sending. Closing has its own
-      // deadline.
+      // A closing socket may still be sending data, so it is left open until the close timeout.
       if (!this.#closing) this.drop("the node does not answer");
     });
   }

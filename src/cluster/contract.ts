@@ -63,11 +63,11 @@ export interface ClusterEvents extends RaftEvents {
 export interface DrainProgress {
   /** The number of clients still connected to this node. */
   readonly left: number;
-  /** The number of clients that have arrived on other nodes so far. */
+  /** The number of clients that have reconnected to other nodes so far. */
   readonly moved: number;
   /** The number of clients that this node redirected in the latest batch. */
   readonly batch: number;
-  /** How long this node waited for the batch's clients to reconnect to other nodes, in milliseconds. */
+  /** How long this node waited for the latest batch of clients to reconnect, in milliseconds. */
   readonly ms: number;
 }
 
@@ -82,8 +82,8 @@ export interface DrainBatch {
 /** The outcome of moving a node's clients during a drain or shutdown. */
 export interface DrainReport {
   /**
-   * The number of clients that arrived on other nodes. For clients that get a new id there, this is an
-   * estimate from the number of connections that those nodes gained.
+   * The number of clients that reconnected to other nodes. If clients get a new id when they reconnect, the
+   * number is estimated from the connection counts of those nodes.
    */
   readonly moved: number;
   /** The number of clients that were closed without a redirect, because no other node could take them. */
@@ -124,7 +124,9 @@ export interface NodeView {
   readonly connections: number;
   /** Where clients reach the node: `ws://host:port`. Null if it is unknown. */
   readonly publicUrl: string | null;
-  /** True if the node accepts no clients, because it is drained or leaving, or is a witness or a guest. */
+  /**
+   * True if the node accepts no clients. This applies to drained nodes, leaving nodes, witnesses and guests.
+   */
   readonly draining: boolean;
 }
 
@@ -429,9 +431,9 @@ export interface Cluster {
    * Removes a node from the Raft members. The node can join again when it is restarted. Rejects with
    * `not-found` or `timeout`.
    *
-   * If the cluster cannot elect a leader because the witness does not vote, you can remove the witness. The
-   * running nodes then elect a leader and continue with their own logs. First make sure that no log entry
-   * exists only on an unreachable node, because that entry would be lost.
+   * You can also remove the witness if elections fail for lack of its vote. The running nodes then elect a
+   * leader and continue with their own logs. Log entries that exist only on an unreachable node are lost, so
+   * first make sure that there are none.
    */
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
   /** The cluster as this node sees it. */

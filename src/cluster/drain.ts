@@ -20,10 +20,7 @@ import { Spread } from "./spread.ts";
 const ANNOUNCE_MS_MAX = 1_000;
 /** The maximum time to wait for a leadership transfer. */
 const HAND_OVER_MS_MAX = 2_000;
-/**
- * This many milliseconds before the deadline, the drain stops waiting for clients' unanswered requests and
- * moves these clients anyway.
- */
+/** When the deadline is this close (in ms), the drain also moves clients that still wait for replies. */
 const LAST_CALL_MS = 2_000;
 /** Milliseconds between two checks of which clients have reconnected to other nodes. */
 const CHECK_MS = 20;
@@ -44,7 +41,7 @@ const OPTION_RULES: OptionRules<DrainOptions> = {
   signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
 };
 
-/** Checks the options and applies the defaults. `action` completes "cannot …" in errors. */
+/** Checks the options and applies the defaults. `action` appears in error messages: "cannot <action>". */
 export function resolveDrainOptions(
   action: string,
   options: DrainOptions,
@@ -60,7 +57,10 @@ export function resolveDrainOptions(
 
 /** The node components that a drain uses. */
 export interface DrainParts {
-  /** The number of pending promises that were passed to `Serving.handling`, mostly for client messages. */
+  /**
+   * Counts the unfinished work that shutdown waits for, such as client messages that are still being handled.
+   * See `Serving.handling`.
+   */
   readonly unhandled: { messages: number };
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;

@@ -12,7 +12,7 @@ const CHECKED_PER_CALL = 16_384;
 /** A connection whose registered socket has closed or has been replaced. */
 export interface StaleConnection {
   readonly connection: LocalConnection;
-  /** The socket that the connection has now. Undefined if it has none. */
+  /** The socket that has replaced the registered socket, or undefined if there is no replacement. */
   readonly sink: ConnectionSink | undefined;
 }
 
@@ -56,8 +56,7 @@ export class ConnectionHealth {
   }
 
   /**
-   * Whether the socket has closed. A socket that is closing in two consecutive health checks counts as
-   * closed.
+   * Whether the socket has closed, or has been stuck in the closing state since the previous health check.
    */
   #hasEnded(outbox: Outbox): boolean {
     if (outbox.open || outbox.departing) return false;

@@ -215,8 +215,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   /**
    * Moves the clients to the other nodes, transfers leadership, and stops this node. Repeated calls share one
-   * shutdown, which keeps the deadline of the first call. To skip the remaining wait, call again with
-   * `force`, or abort the signal of any call.
+   * shutdown, which keeps the deadline of the first call. To stop waiting for the clients to move, call again
+   * with `force`, or abort a `signal` that you passed to this method.
    */
   async shutdown(options: DrainOptions = {}): Promise<DrainReport> {
     return await this.#leave(
@@ -329,7 +329,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   // --- Connections of this node ---
 
-  /** Sets the provider of the sockets for connections that are registered without a socket. */
+  /** Sets the provider from which `registerConnection()` gets the socket if the caller passes none. */
   setConnectionProvider(provider: ConnectionProvider): void {
     this.#provider = provider;
   }
@@ -430,8 +430,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    // Uses `then()` so that a long reply can be garbage collected once the loop has replaced it with a short
-    // error. With `await frame`, this function would keep the promise, and the promise would keep the reply.
+    // Uses `then()` because `await frame` would keep the original reply in memory, even after the loop below
+    // has replaced that reply with a short error.
     return frame.then(async (reply) => {
       while (!outbox.sendReply(reply)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
@@ -561,7 +561,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /**
-   * Turns on the router's reporting of undelivered messages. There can be many such messages, so this method
+   * Makes the router report undelivered messages. To save the cost of reports that nobody reads, this method
    * is called only if the application has a logger or an `undelivered` listener.
    */
   #reportUndelivered(): void {
@@ -585,7 +585,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return this.#statuses.own.publicUrl;
   }
 
-  /** Whether this node never takes clients. */
+  /** Whether this node is a guest or a witness. Neither accepts clients. */
   get #takesNoClients(): boolean {
     const { guest, witness } = this.#parts.options;
     return guest || witness === this.nodeId;
@@ -690,7 +690,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options.logger.error("the health check failed", describeThrown(thrown));
     }
     this.#repairs += stale;
-    if (stale > 0) options.logger.warn("the health check corrected stale connections", { count: stale });
+    if (stale > 0) {
+      options.logger.warn("the health check found connections whose socket was closed or replaced", {
+        count: stale,
+      });
+    }
   }
 }
 

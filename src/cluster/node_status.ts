@@ -25,7 +25,7 @@ export class NodeStatuses implements LinkService {
   readonly #links: Pick<Links, "sessions">;
   readonly #peers = new Map<string, NodeStatus>();
   #own: NodeStatus = UNKNOWN;
-  /** Called when a peer starts accepting clients, because it has started or has ended its drain. */
+  /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */
   onTarget: () => void = () => {};
 
   constructor(links: Pick<Links, "sessions">) {
@@ -42,8 +42,8 @@ export class NodeStatuses implements LinkService {
   }
 
   /**
-   * Sets the URL at which clients reach this node, or null if there is none. Throws `invalid-option` for a
-   * URL that peers would not accept.
+   * Sets the URL at which clients reach this node. Pass null if the node has no public URL. Throws
+   * `invalid-option` for a URL that peers would not accept.
    */
   announceUrl(publicUrl: string | null): void {
     checkPublicUrl(publicUrl);

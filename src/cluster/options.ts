@@ -55,9 +55,9 @@ export interface ClusterOptions {
    */
   readonly nodeAddress?: string | undefined;
   /**
-   * The port that other nodes dial to reach this node, for example a proxy's port. Default 0: the
-   * `clusterPort` of `serve()` if there is one, and otherwise the client port. Passing the client port is the
-   * same as passing 0.
+   * The port that other nodes dial to reach this node, for example a proxy's port. Default 0: the port on
+   * which `serve()` accepts nodes (`clusterPort` if set, otherwise the client port). A `nodePort` that equals
+   * the client port is treated as 0.
    */
   readonly nodePort?: number | undefined;
   /**
@@ -79,8 +79,9 @@ export interface ClusterOptions {
    */
   readonly transportType?: TransportName | ClusterTransport | undefined;
   /**
-   * The URL of Redis for `redis` and `hybrid`: `redis://`, `rediss://` (TLS), or `https://:TOKEN@host` for
-   * Redis over HTTP (`http://` only on this machine). Either all nodes use HTTP or none does. Default none.
+   * The URL of Redis for the transports `redis` and `hybrid`: `redis://`, `rediss://` (TLS), or
+   * `https://:TOKEN@host` for Redis over HTTP. Plain `http://` is allowed only if Redis runs on this machine.
+   * Either all nodes use HTTP or none does. Default none.
    */
   readonly redisConnectionString?: string | undefined;
   /**
@@ -158,8 +159,8 @@ export interface ClusterOptions {
    */
   readonly clientBytesMax?: number | undefined;
   /**
-   * The maximum number of message bytes queued for one client. Default 1 MiB. Messages that are sent in one
-   * turn of the event loop may exceed the limit, up to 16 MiB.
+   * The maximum number of message bytes queued for one client. Default 1 MiB. A burst within one turn of the
+   * event loop may queue up to 16 MiB despite this limit.
    */
   readonly outboxBytesMax?: number | undefined;
   /**
@@ -197,9 +198,9 @@ export interface ClusterOptions {
   /** Whether this node takes part in leader elections and holds the replicated state. Default true. */
   readonly raft?: boolean | undefined;
   /**
-   * Whether this node is a guest, which connects to all nodes, sends messages to the clients of the cluster,
-   * and leaves. A guest has no clients of its own and takes no part in Raft. Default: true where the runtime
-   * cannot listen, as in Cloudflare Workers, else false.
+   * Whether this node is a guest. A guest connects to the cluster temporarily to send messages to clients. It
+   * has no clients of its own and takes no part in Raft. Default: true only on runtimes that cannot open a
+   * port, such as Cloudflare Workers.
    */
   readonly guest?: boolean | undefined;
   /** The folder in which SQLite stores the replicated state. Default: the state is only in memory. */
@@ -402,7 +403,7 @@ export function resolveOptions(options: ClusterOptions): ResolvedOptions {
   if (guest && transportType === "ws" && nodes.length === 0) {
     throw new FlotillaError(
       "invalid-option",
-      "the option nodes must name at least one node to which this guest can connect",
+      "this guest has no node to connect to: the nodes option is empty",
     );
   }
   if (peerTimeoutMs < pingIntervalMs * 3) {

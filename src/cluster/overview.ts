@@ -45,7 +45,7 @@ export class Overview implements NodeKnowledge {
     };
   }
 
-  /** Returns this node first, then every node that it has been connected to in this run. */
+  /** Returns this node first, then every peer that it has been connected to since startup. */
   nodes(): NodeView[] {
     const { links, directory } = this.#context;
     const seen = [

@@ -10,18 +10,17 @@ import type { Overview } from "./overview.ts";
 import { closeReason, isRedirect, redirectUrl } from "./redirect.ts";
 
 /**
- * How long an SDK client may take to close its socket after it was sent a goodbye, the frame that tells it to
- * connect to another node. The timeout restarts if the client's messages are still arriving, or if a request
- * still awaits its reply.
+ * How long a redirected SDK client may take to close its socket. The timeout restarts if the client is still
+ * sending messages, or if a request still awaits its reply.
  */
 const DEPART_MS_MAX = 5_000;
 /**
- * How long an SDK client may keep sending messages after it was redirected to another node. This is the
- * default for calls of `Redirects.send()` without a deadline.
+ * How long an SDK client may keep sending messages after it was redirected to another node. Applies unless
+ * `Redirects.send()` is given a deadline.
  */
 const UPLOAD_MS_MAX = 30_000;
 
-/** An SDK client that was sent a goodbye and has to close its socket. */
+/** An SDK client that this node has asked to disconnect. */
 interface Departing {
   readonly outbox: Outbox;
   /** The close reason that the node sends if the client does not close the socket first. */
@@ -57,7 +56,10 @@ export class Redirects {
     return publicUrl === null ? undefined : redirectUrl(publicUrl, endpoint, ownId);
   }
 
-  /** Returns the close reason that redirects a client to `url`, with the query string of `requestUrl`. */
+  /**
+   * Returns the close reason that redirects a client to `url`. The redirect keeps the query string of
+   * `requestUrl`.
+   */
   reason(url: string | undefined, requestUrl: string | undefined): string {
     return closeReason(url, requestUrl, this.#statuses.own.publicUrl);
   }
@@ -90,8 +92,8 @@ export class Redirects {
   }
 
   /**
-   * Sends an SDK client a goodbye that contains the URL, because the URL may be too long for a close reason.
-   * The client closes its socket itself, after it has sent its last message.
+   * Redirects an SDK client with a `goodbye` frame, because the URL may be too long for a close reason. The
+   * client closes its socket itself, after it has sent its last message.
    */
   #sayGoodbye(outbox: Outbox, url: string | undefined, deadline: number): void {
     const goodbye = encodeGoodbye(url ?? null);

@@ -16,8 +16,8 @@ export const CLIENT_MEMORY_DEFAULTS: ClientMemoryOptions = {
 };
 
 /**
- * A consumer is slow if its client takes at least this many milliseconds to read its backlog (see `Round`).
- * Slow consumers are evicted when other clients need their memory.
+ * A client counts as slow if it takes at least this many milliseconds to read its backlog (see `Round`). Its
+ * outbox or stream may then be evicted to free memory for other clients.
  */
 export const SLOW_MS = 1_000;
 
@@ -42,7 +42,7 @@ export interface Consumer {
  */
 interface Round {
   readonly since: number;
-  /** The value that the consumer's `takenBytes` will have when the client has read the backlog. */
+  /** The round ends when the consumer's `takenBytes` reaches this value. */
   readonly until: number;
 }
 
@@ -55,8 +55,7 @@ export class ClientMemory extends ByteBudget {
   readonly sparedBytes: number;
   readonly #clock: Pick<Clock, "now">;
   /**
-   * Records when each consumer's client began to read its current backlog. The entries are sorted by that
-   * time, so the first consumer is the slowest.
+   * Each consumer's current `Round`, oldest first. The first entry therefore belongs to the slowest consumer.
    */
   readonly #rounds = new Map<Consumer, Round>();
 
@@ -90,9 +89,10 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Must be called when a consumer starts buffering data, and when its client has read data. `sentBytes`
-   * counts all bytes that the consumer has ever buffered, and `takenBytes` those that it has since released.
-   * Returns the value of `takenBytes` at which this method must be called again, or 0 if nothing is buffered.
+   * Records how much of its backlog a client has read. Must be called when `consumer` starts buffering data,
+   * and when the client has read data. `sentBytes` is the total ever buffered for the client, and
+   * `takenBytes` is the total released. Returns the value of `takenBytes` at which the next call is due, or 0
+   * if nothing is buffered.
    */
   progressed(consumer: Consumer, takenBytes: number, sentBytes: number): number {
     const round = this.#rounds.get(consumer);

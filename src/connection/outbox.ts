@@ -68,7 +68,7 @@ const NOTHING_QUEUED = new Deque<Entry>();
 
 /** Totals of all outboxes that share this object. */
 export interface OutboxCounters {
-  /** How many messages and bytes were handed to sockets since the start. */
+  /** How many messages and bytes the outboxes have handed to sockets. */
   messagesOut: number;
   bytesOut: number;
   /** How many bytes the outboxes have accepted and not yet passed to the kernel. */
@@ -133,8 +133,8 @@ export class Outbox implements Consumer {
   #handedBytes = 0;
   #queuedBytes = 0;
   /**
-   * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` is the cumulative memory
-   * of all messages ever queued.
+   * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` also counts all messages
+   * that have left the queue.
    */
   #heldBytes = 0;
   #totalHeldBytes = 0;
@@ -145,7 +145,7 @@ export class Outbox implements Consumer {
   #roundEnd = 0;
   /** The weight of all messages in both queues: how many of their bytes count towards `outboxBytesMax`. */
   #weight = 0;
-  /** The cumulative weight of all messages that this outbox has ever accepted. */
+  /** The total number of bytes ever added to `#weight`. */
   #acceptedWeight = 0;
   /**
    * The latest burst (the messages of one event loop turn). Bursts are recorded only while the outbox holds
@@ -202,13 +202,13 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Whether the outbox has no room for another message. This is the case if at least `outboxBytesMax` bytes
-   * are queued, or if the current event loop turn has queued `BURST_BYTES_MAX` bytes.
+   * Whether the outbox has no room for another message. The outbox is full if at least `outboxBytesMax` bytes
+   * are queued, or if `BURST_BYTES_MAX` bytes were queued in the current turn of the event loop.
    *
-   * The comparison with `outboxBytesMax` leaves out:
-   * - The messages of the current turn. Node and Deno report them as buffered until the next turn, however
-   *   fast the client reads.
-   * - At most one burst that reaches the limit by itself, such as a single long message.
+   * These messages do not count towards `outboxBytesMax`:
+   * - The messages of the current turn. Node and Deno report them as buffered until the next turn, even if
+   *   the client reads fast.
+   * - One burst of `outboxBytesMax` bytes or more, such as a single long message.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
@@ -253,7 +253,7 @@ export class Outbox implements Consumer {
     if (bounded && this.full) return this.#refuse(done);
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
     if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");
-    // `makeRoom()` may have closed this outbox to free its memory.
+    // `makeRoom()` evicts slow consumers, so it may have closed this outbox.
     if (this.#state !== state) return done("closed");
     this.#memory.add(heldBytes);
     const weight = bounded ? bytes + MESSAGE_OVERHEAD_BYTES : 0;
@@ -322,9 +322,9 @@ export class Outbox implements Consumer {
   whenReplyFits(listener: () => void): void {
     if (!this.#takesReplies) return listener();
     (this.#writableListeners ??= []).push(listener);
-    // If this queue has room, the last message was refused because the memory budget shared by all clients
-    // was used up. No event fires when that memory is freed, so a timer calls `listener` after `SLOW_MS`. By
-    // then, each other client has either read its data or can be evicted as a slow consumer.
+    // If this queue has room, the caller must be waiting for the memory that all clients share. No event
+    // fires when that memory is freed, so a timer calls `listener` after `SLOW_MS`. By then, clients that
+    // have not read their data can be evicted as slow consumers.
     if (this.#isHalfEmpty) this.#clock.timer(SLOW_MS, () => this.#tellIfWritable());
   }
 
@@ -384,7 +384,7 @@ export class Outbox implements Consumer {
     this.#tellClosed();
   }
 
-  /** Terminates the connection, which is the only way to free the socket's buffer. */
+  /** Frees memory by terminating the connection. There is no other way to release the socket's buffer. */
   makeRoom(): void {
     if (this.open) this.#counters.slowConsumers++;
     const { sink } = this;
@@ -497,13 +497,15 @@ export class Outbox implements Consumer {
     entry.done(outcome);
   }
 
-  /** Adds the message that was just accepted to the burst of the current turn. */
+  /**
+   * Adds the message that was just accepted to `#burst`, which groups the messages of one turn of the event
+   * loop.
+   */
   #extendBurst(): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
-      // The messages of the current turn normally do not count towards `outboxBytesMax` (see `full`). With
-      // `slowConsumer: "wait"` they do. This stricter limit loses no message, because the sender retries
-      // refused messages.
+      // The messages of the current turn count towards `outboxBytesMax` only with `slowConsumer: "wait"` (see
+      // `full`). That policy retries refused messages, so none is lost.
       const current = this.options.slowConsumer !== "wait";
       const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));

@@ -7,7 +7,7 @@ import type { ConnectionSink } from "./sink.ts";
 export class Outboxes {
   /** Totals across all outboxes created by `open()`. */
   readonly counters: OutboxCounters = { messagesOut: 0, bytesOut: 0, queuedBytes: 0, slowConsumers: 0 };
-  /** The memory for the messages in all outboxes. */
+  /** The memory budget that the messages in all outboxes share. */
   readonly memory: ClientMemory;
   /**
    * The memory for streams to all clients of this node. It is separate from `memory`, because streams reserve

@@ -64,8 +64,8 @@ export class DefaultConnectionProvider implements ConnectionProvider {
   }
 
   /**
-   * Removes the socket of a connection from this provider, but does not close it. If `sink` is given, but the
-   * connection now has another sink, does nothing. Returns whether a socket was removed.
+   * Removes a connection's socket from this provider without closing the socket. If `sink` is given, it must
+   * be the connection's current sink, or nothing is removed. Returns whether a socket was removed.
    */
   remove(connectionId: string, sink?: ConnectionSink): boolean {
     if (sink !== undefined && this.#sinks.get(connectionId) !== sink) return false;

@@ -7,12 +7,13 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
   onDrain: (() => void) | undefined;
   /**
    * Drops the connection and all buffered messages at once. Called when the client reads too slowly and its
-   * memory is needed for other clients. Without this method, `close` is called.
+   * memory is needed for other clients. If a sink does not implement this method, `close()` is called
+   * instead.
    */
   terminate?(): void;
   /**
-   * Called when the application has removed the connection from a channel. The client must then lose the right
-   * to publish there. Returns whether the client itself had asked to be subscribed.
+   * Called when the application has removed the connection from a channel. Must revoke the client's right to
+   * publish in that channel. Returns true if the client had requested the subscription.
    */
   removedFrom?(channel: string): boolean;
   /**

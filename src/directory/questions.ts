@@ -102,7 +102,7 @@ export class Questions {
     if (question !== undefined) this.#without(question, peer);
   }
 
-  /** True if no queries are pending and the "not found" cache is empty. `known()` is then a no-op. */
+  /** Whether no queries are pending and the "not found" cache is empty. If so, callers can skip `known()`. */
   get idle(): boolean {
     return this.#byId.size === 0 && this.#nobody.size === 0;
   }

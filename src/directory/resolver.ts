@@ -14,8 +14,8 @@ import { Questions } from "./questions.ts";
 import { type DirectoryFrame, encodeFrame } from "./wire.ts";
 
 /**
- * Looks up connections. Queries peers for data missing from the local table: the owner of an unknown
- * connection, and connection details, which only the owner stores.
+ * Looks up connections. If a connection is not in the local table, asks the peers who owns it. Fetches a
+ * connection's details from the owner, because details are not replicated.
  */
 export class Resolver {
   readonly #options: DirectoryOptions;
@@ -92,8 +92,8 @@ export class Resolver {
     let denied = 0;
     for (;;) {
       const route = await this.resolve(connectionId, signal);
-      // When a node answers that the connection is gone, `denied` records the timestamp of that route. Only a
-      // newer route is tried next, because retrying the same route could loop forever.
+      // `denied` is the timestamp of the last route whose node did not have the connection. Trying only newer
+      // routes prevents an endless loop.
       if (route === undefined || route.stamp <= denied) return undefined;
       const { nodeId } = route;
       const own = route.local ? this.#own.get(connectionId) : undefined;

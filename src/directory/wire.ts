@@ -43,7 +43,7 @@ export type DirectoryFrame =
 
 /** The filters and pagination of a request to list one node's connections. */
 export interface ListQuery {
-  /** Lists only connections with a higher handle. */
+  /** The pagination cursor. Only connections whose handle is greater than `after` are listed. */
   readonly after: number;
   readonly limit: number;
   readonly prefix: string;

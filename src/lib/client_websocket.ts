@@ -16,7 +16,9 @@ import type { StandardWebSocket } from "./standard_socket.ts";
 import type { Certificate } from "./tls_node.ts";
 
 export interface ClientWebSocketOptions {
-  /** Headers of the handshake. Runtimes other than Deno, Bun and Node cannot send any, and ignore these. */
+  /**
+   * The HTTP headers of the handshake. Only Deno, Bun and Node send them; other runtimes ignore this option.
+   */
   readonly headers: Readonly<Record<string, string>>;
   readonly protocols: readonly string[];
   /**
@@ -26,8 +28,8 @@ export interface ClientWebSocketOptions {
    */
   readonly zeroMask?: boolean | undefined;
   /**
-   * The certificates for a `wss:` URL. Deno's built-in WebSocket ignores this option, as do runtimes other
-   * than Deno, Bun and Node. Connecting then fails if the certificates are required.
+   * The certificates for a `wss:` URL. Works on Bun and with the ws package. Other WebSocket clients,
+   * including Deno's built-in one, ignore this option and fail if the connection needs the certificates.
    */
   readonly tls?: Certificate | undefined;
 }

@@ -81,8 +81,8 @@ export function nullable<Value>(codec: Codec<Value>): Codec<Value | null> {
 }
 
 /**
- * A list. Each item must take at least one byte, so that the length of the input limits the length of the
- * list.
+ * Returns a codec for a list. Each encoded item must take at least one byte. Otherwise, a short input could
+ * decode to a huge list.
  */
 export function list<Item>(item: Codec<Item>): Codec<readonly Item[]> {
   return {

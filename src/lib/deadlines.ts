@@ -90,8 +90,7 @@ export class Deadlines<Item> {
   }
 
   #fire(): void {
-    // `expire` may call `add()`. While `#timerAt` is -Infinity, `add()` starts no timer. The `finally` block
-    // starts the next one.
+    // Keeps `add()` from starting a timer if `expire` calls it. The `finally` block starts the next timer.
     this.#timerAt = -Infinity;
     try {
       this.#expireUntil(this.#clock.now());

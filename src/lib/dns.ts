@@ -11,7 +11,8 @@ import { isServerRuntime } from "./runtime.ts";
  * @throws FlotillaError `timeout` if no DNS server answers; the reason of `signal` if the signal fires first.
  */
 export async function awaitDns(host: string, signal: AbortSignal): Promise<void> {
-  // Deno has hundreds of threads for lookups, so a few unanswered lookups block nothing.
+  // Deno does not need this check. It has hundreds of threads for DNS lookups, so a few hanging lookups do no
+  // harm.
   if ("Deno" in globalThis || !isServerRuntime()) return;
   const { askDns } = await import("./dns_node.ts");
   await askDns(host, signal);

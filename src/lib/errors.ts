@@ -11,7 +11,7 @@ export type ErrorCode =
   | "id-in-use"
   /** Data from outside this process does not have the required form. */
   | "malformed"
-  /** This node has no session with the node that the call needs, or the session ended during the call. */
+  /** The target node is not connected, or the session with it ended during the call. */
   | "node-lost"
   /** No node owns the connection. */
   | "not-found"

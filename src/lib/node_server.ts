@@ -15,7 +15,7 @@ interface RuntimeGlobals {
   readonly process?: { env: object };
 }
 
-/** Variables that ws reads when it is loaded. With these values ws does not look for native addons. */
+/** Environment variables that stop the ws package from looking for native addons when it loads. */
 const WS_VARIABLES = { WS_NO_BUFFER_UTIL: { value: "1" }, WS_NO_UTF_8_VALIDATE: { value: "1" } };
 
 let loading: Promise<NodeServerPackages> | undefined;

@@ -41,8 +41,8 @@ export function checkOptions<Options>(
 }
 
 /**
- * Returns a case-insensitive distance between two names: the length of the longer name, minus their common
- * prefix and suffix.
+ * Estimates the edit distance between two names, ignoring case. Everything between their common prefix and
+ * their common suffix counts as different.
  */
 function difference(one: string, other: string): number {
   const [a, b] = [one.toLowerCase(), other.toLowerCase()];

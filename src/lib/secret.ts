@@ -24,8 +24,8 @@ export const SECRET_RULE: readonly [Check, string] = [
 ];
 
 /**
- * Returns the secrets that a node accepts. The node itself uses the first one. If no secret is configured,
- * returns `[""]`, which gives no protection.
+ * Returns the secrets that a node accepts from peers. The node authenticates itself with the first one. If no
+ * secret is configured, returns `[""]`, which gives no protection.
  */
 export function secretsOf(secret: Secret | undefined): readonly string[] {
   return typeof secret === "object" ? secret : [secret ?? ""];

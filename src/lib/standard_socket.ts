@@ -152,8 +152,8 @@ class StandardSocket implements Socket {
   }
 
   /**
-   * On runtimes that cannot terminate a socket, this starts the closing handshake and does not wait for its
-   * end.
+   * If the runtime cannot terminate sockets, falls back to `close()`, without waiting for the closing
+   * handshake.
    */
   terminate(): void {
     if (this.#state === "closed") return;
@@ -179,8 +179,8 @@ class StandardSocket implements Socket {
   };
 
   /**
-   * Releases timers and listeners, then calls the `close` handler in a microtask: Bun may fire the close
-   * event inside `close()`, and handlers must not run there.
+   * Releases timers and listeners, then calls the `close` handler in a microtask. The handler must not run
+   * before `close()` returns, but Bun may fire the close event synchronously.
    */
   #finish(code: number, reason: string): void {
     if (this.#state === "closed") return;

@@ -127,10 +127,7 @@ export class ByteReader {
     return this.byte() * 0x1000000 + this.byte() * 0x10000 + this.byte() * 0x100 + this.byte();
   }
 
-  /**
-   * Reads a string of `bytesMin` to `bytesMax` bytes. The string does not keep the underlying bytes in
-   * memory.
-   */
+  /** Reads a string of `bytesMin` to `bytesMax` bytes. The string holds no reference to the input buffer. */
   text(bytesMax: number, bytesMin: number = 1): string {
     const length = this.varint();
     if (length < bytesMin || length > bytesMax) throw this.malformed(`has a text of ${length} bytes`);
@@ -183,9 +180,13 @@ export class ByteReader {
       this.#at = end;
       return text;
     } catch (cause) {
-      throw new FlotillaError("malformed", `cannot read ${this.#what}: it has a text that is not UTF-8`, {
-        cause,
-      });
+      throw new FlotillaError(
+        "malformed",
+        `cannot read ${this.#what}: it contains a string that is not UTF-8`,
+        {
+          cause,
+        },
+      );
     }
   }
 }

@@ -25,7 +25,7 @@ export interface Agreement {
   readonly space: PacketSpaceOptions;
 }
 
-/** The value of `peerReceived` in a new session. */
+/** The lane positions of a new session: each lane expects fragment 0 next. */
 export const FRESH_POSITIONS: LanePositions = [0, 0, 0];
 
 /**
@@ -61,8 +61,8 @@ export function agree(
 }
 
 /**
- * Whether this node allows unencrypted packets on `path`. If `path` is undefined, `allPrivate` says whether
- * the transport as a whole is private.
+ * Whether this node allows unencrypted packets on `path`. For a transport without paths, `allPrivate` takes
+ * the place of `path.private`.
  */
 export function allowsPlain(seal: LinkOptions["seal"], allPrivate: boolean, path: Path | undefined): boolean {
   return seal === "never" || (seal === "auto" && (path === undefined ? allPrivate : path.private));

@@ -37,7 +37,7 @@ export class FrameQueue {
     return true;
   }
 
-  /** Must be called when the lane accepts frames again. */
+  /** Sends the queued frames. Must be called when the lane has room again. */
   writable(): void {
     for (const frame of this.#queue) {
       if (!this.#handOver(frame)) return;

@@ -22,7 +22,7 @@ import { PACKET, PROTOCOL_VERSION, SEAL_BYTES } from "./packet.ts";
 const SESSION_ID_BYTES = 16;
 const INCARNATION_BYTES = 8;
 const HEADER_BYTES = 2 + CLUSTER_TAG_BYTES;
-/** Larger packets are not decrypted. The longest valid handshake packet is under 1,000 bytes. */
+/** The size limit for a handshake packet, checked before decryption. Valid packets are under 1,000 bytes. */
 const PACKET_BYTES_MAX = 4_096;
 
 /** For each lane, the sequence number of the next fragment that a node expects. */
@@ -100,7 +100,7 @@ const KINDS = ["hello", "reply", "confirm", "refuse"] as const;
 const PATH_ENDS = ["opened", "accepted", "none"] as const;
 const REFUSALS = ["id-in-use", "session-unknown"] as const;
 
-/** Encodes the fields of a message. */
+/** Encodes a handshake message as a CBOR array. The result is the `core` field of the handshake packet. */
 export function encodeCore(message: HandshakeMessage): Bytes {
   switch (message.kind) {
     case "hello": {

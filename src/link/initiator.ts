@@ -86,7 +86,10 @@ export class Initiator {
     return this.#attempt?.agreed !== undefined;
   }
 
-  /** Whether the peer replied on `path`, so that the current handshake can finish only on that path. */
+  /**
+   * Whether the current handshake depends on `path`. A handshake must finish on the path on which the peer
+   * replied.
+   */
   needs(path: Path | undefined): boolean {
     return this.#attempt?.replied === true && this.#attempt.path === path;
   }
@@ -133,9 +136,9 @@ export class Initiator {
   }
 
   /**
-   * Called when a packet has arrived in `space`. A packet in the current handshake's space proves that the
-   * peer accepted the `confirm` message. In that case, completes the handshake and returns the agreed
-   * parameters. Otherwise returns undefined.
+   * Called when a packet has arrived in `space`. If `space` belongs to the current handshake, the peer must
+   * have accepted the `confirm` message, so the handshake is complete. Returns the agreed parameters, or
+   * undefined for any other space.
    */
   settle(space: PacketSpace): Agreement | undefined {
     const agreed = this.#attempt?.agreed;
@@ -155,8 +158,8 @@ export class Initiator {
       this.#node.dropped("relayed");
       return path?.close("a third party relays this path");
     }
-    // Two processes may use the peer's nodeId. If this node has a session with one of them and that process
-    // answers pings, this node ignores a reply from any other process.
+    // The reply might come from a second process with the peer's nodeId. Ignores that process as long as the
+    // peer of the current session answers pings.
     const known = this.#link.session;
     if (known !== undefined && known.incarnation !== reply.incarnation && await known.answers()) return;
     // Ignores the reply if the path on which it arrived has closed. The handshake continues on the remaining

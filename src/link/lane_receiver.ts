@@ -7,7 +7,7 @@ import { type Fragment, FRAGMENT_BYTES_MAX, weightOf } from "./packet.ts";
  * each frame once. Keeps in memory at most one incomplete frame and one window of out-of-order fragments.
  */
 export class LaneReceiver {
-  /** The largest window that this node has ever allowed the sender, in bytes. */
+  /** The largest receive window that this node has ever advertised to the sender, in bytes. */
   windowBytes: number;
   readonly #frameBytesMax: number;
   readonly #deliver: (port: number, frame: Bytes) => void;

@@ -217,8 +217,8 @@ export class ClusterLinks implements Links {
     const tag = tagOf(packet);
     if (tag === undefined) return this.#node.dropped("malformed");
     const space = this.#node.spaces.get(tag);
-    // An unsealed packet is authenticated only by its path, so packets must arrive on the path that the
-    // handshake used.
+    // Packets must arrive on the path that the handshake used, because nothing else authenticates an
+    // unencrypted packet.
     if (space === undefined || space.peerId !== from || space.path !== path) {
       this.#node.dropped("unknown-session");
       this.#gate?.unknownTag(from, tag, path);
@@ -234,8 +234,9 @@ export class ClusterLinks implements Links {
   }
 
   /**
-   * Handles an unauthenticated hint that node `nodeId` is reachable. A hint that comes with a `path` is not
-   * rate-limited, because an attacker would have to keep a socket open for each path.
+   * Handles an unauthenticated hint that node `nodeId` is reachable. Hints about unknown nodes are
+   * rate-limited, unless they come with a `path`. Each path needs an open socket, which makes a flood of
+   * paths expensive for an attacker.
    */
   #hinted(nodeId: string, path: Path | undefined): void {
     if (path === undefined && !this.#peers.has(nodeId) && this.#gate?.admitsNewcomer() !== true) return;
@@ -278,7 +279,10 @@ export class ClusterLinks implements Links {
     if (this.#state === "running") this.#tickLater(now);
   }
 
-  /** Schedules the next `#tick` in half a ping interval, or sooner if a peer would time out first. */
+  /**
+   * Schedules the next `#tick`. The delay is half the ping interval, or less if a peer's timeout is due
+   * sooner.
+   */
   #tickLater(now: number): void {
     const { clock, options } = this.#node;
     let delayMs = options.pingIntervalMs / 2;
@@ -288,7 +292,7 @@ export class ClusterLinks implements Links {
     this.#ticker = clock.timer(delayMs, () => this.#tick());
   }
 
-  /** Tells the other nodes that this node is running, now and every few seconds. */
+  /** Announces this node to the other nodes. Repeats every few seconds. */
   #announce(): void {
     const { clock, random, transport } = this.#node;
     transport.broadcast(Uint8Array.of(PACKET.announce));

@@ -53,7 +53,7 @@ export class LocalNode {
   readonly allPrivate: boolean;
   /** The `Clock.now()` time at which the links will next check all peers. */
   nextTickAt: number = Infinity;
-  /** When a pause of this process was last noticed. */
+  /** The last time at which this process detected that it had been paused. */
   #resumedAt = -Infinity;
 
   constructor(transport: ClusterTransport, options: LinkOptions, context: TransportContext) {

@@ -53,7 +53,7 @@ const DATAGRAM_HEADER_BYTES = 6;
 export const PING_BYTES = 1;
 const END_BYTES = 2;
 
-/** A piece of a frame. Each lane numbers its fragments and sends lost ones again. */
+/** A piece of a frame. Lost fragments are retransmitted. */
 export interface Fragment {
   readonly lane: Lane;
   /** The fragments of a lane are numbered from 0 on. */

@@ -25,13 +25,13 @@ export interface PacketSpaceNode {
 export interface PacketSpaceOptions {
   /** The number in an incoming packet that identifies this packet space. */
   readonly tagIn: number;
-  /** The tag in packets that this node sends in this space. */
+  /** The number in an outgoing packet that identifies this packet space. */
   readonly tagOut: number;
   readonly path: Path | undefined;
   readonly protection: Protection;
 }
 
-/** Receives the items of each packet that the peer has sent in this space. Called once for each packet. */
+/** Called once for each packet received in `space`, with the packet's decrypted content. */
 export type OpenedHandler = (space: PacketSpace, number: number, items: Bytes) => void;
 
 /**

@@ -18,7 +18,7 @@ import { LinkSession, type SessionLink } from "./session.ts";
 const SUSPECT_INTERVALS = 2.5;
 /** The node with the higher nodeId delays its handshake by this long, to let the other node start first. */
 const YIELD_MS = 100;
-/** How long `peers()` lists a peer that is down. */
+/** How long a peer stays in `peers()` after it goes down. */
 const PEER_MEMORY_MS = 3_600_000;
 /**
  * How long `peers()` lists a peer that has left. This time is short because a guest (see
@@ -189,7 +189,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     }
     if (!agreement.resumed) {
       this.end(this.#session?.incarnation === agreement.incarnation ? "session-unknown" : "restarted");
-      // `end()` calls each service's `down()`, which may have called `Links.stop()`.
+      // `end()` has called each service's `down()`, and a service may have stopped the links.
       if (this.#stopped) return space.close();
     }
     const session = this.#session ??= new LinkSession(agreement, this.#node, this);
@@ -223,8 +223,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
         for (const path of [...this.#paths]) {
           if (path !== this.#session?.space?.path) path.close("no handshake");
         }
-        // If the peer has never proven its identity, this node does not try again until the transport reports
-        // the peer as reachable once more.
+        // If the peer has never proven its identity, the next handshake waits until the transport reports the
+        // peer again.
         if (!this.proven) this.#reachable = false;
         return this.#retryIn(this.#backoff.next());
     }
@@ -305,8 +305,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     this.quality.interrupted(this.#downAt);
     if (reason === "left") this.#reachable = false;
     this.#node.down(session, reason, this.#downAt - this.#lastHeardAt);
-    // The path may be broken although it is open. So this node closes it, and the transport opens a new one
-    // if the peer is alive.
+    // An open path may still be broken, so close it. The transport opens a new path if the peer is alive.
     if (reason === "timeout" || reason === "fault") path?.close(reason);
     if (reason !== "stopping" && this.hinted && !this.#initiator.busy) this.#retryIn(RETRY_FIRST_MS);
   }

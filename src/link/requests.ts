@@ -4,7 +4,7 @@ import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { takeRange } from "../lib/take_range.ts";
 import type { Session } from "./contract.ts";
 
-/** The session on which a request is sent. Requests to this node itself use a placeholder object. */
+/** The session on which a request is sent, or a placeholder if this node sends the request to itself. */
 type Target = Pick<Session, "live">;
 
 interface Request<Answer> {

@@ -44,8 +44,8 @@ interface PeerAttempt {
   /** Whether this node is verifying a `confirm` message of this attempt. */
   confirming: boolean;
   /**
-   * The id of a session with the peer's previous incarnation (its process before a restart). Set when pings
-   * on that session get no answer, so that `#isTaken` does not repeat the pings.
+   * The id of the peer's old session, if that session has failed to answer pings. `#isTaken` does not ping
+   * that session again.
    */
   deadSessionId: string | undefined;
 }

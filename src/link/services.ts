@@ -57,8 +57,8 @@ export class Services {
 
   /** Reports the end of a session to every service that was notified of its start. */
   down(session: Session, reason: DownReason, silentMs: number): void {
-    // If a service ended the session in its `up()`, the remaining services were never told that the session
-    // started.
+    // A service can end the session inside its `up()`. The services after it then got no `up()`, so they get
+    // no `down()`.
     const called = this.#starting?.session === session ? this.#starting.called : this.#byPort.size;
     for (const service of [...this.#byPort.values()].slice(0, called)) {
       this.#guarded(session, () => service.down?.(session, reason, silentMs));

@@ -230,9 +230,9 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Pings the peer and resolves with true if it answers within `pingIntervalMs`. Only that answer proves that
-   * the peer is alive, because any other packet may have been sent before a crash. Concurrent calls share
-   * their pings.
+   * Pings the peer and resolves with true if it answers within `pingIntervalMs`. Other packets from the peer
+   * do not count, because the peer may have sent them earlier and then crashed. Concurrent calls share their
+   * pings.
    */
   answers(): Promise<boolean> {
     return this.#probe ??= this.roundTrip(PROBE_PINGS, this.#node.options.pingIntervalMs / PROBE_PINGS).then(
@@ -370,8 +370,8 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Delays a pending acknowledgement until after this turn of the event loop, so that it can share a packet
-   * with outgoing data. If no packet has carried it by then, sends it alone.
+   * Sends a pending acknowledgement in the next turn of the event loop, unless it has been piggybacked on
+   * outgoing data by then.
    */
   #acknowledgeSoon(): void {
     if (this.#recovery !== undefined) this.#armRecovery(this.#recovery);
@@ -391,7 +391,10 @@ export class LinkSession implements Session {
     });
   }
 
-  /** Sends as much as flow control and congestion control allow. `isLast` bypasses congestion control. */
+  /**
+   * Sends as much as flow control and congestion control allow. Ignores congestion control if `isLast` is
+   * true.
+   */
   #flush(isLast = false): void {
     const space = this.#space;
     const recovery = this.#recovery;

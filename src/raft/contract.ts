@@ -34,8 +34,8 @@ export interface RaftPart {
   /** The replicated map. Throws `unsupported` on a witness, which does not hold the state. */
   readonly map: ReplicatedMap;
   /**
-   * Gives Raft access to this node's load, and to each node's public URL and draining state. Set by
-   * `ClusterManager`, which is created after Raft.
+   * Information that Raft needs: this node's load, the nodes' public URLs, and which nodes are draining.
+   * `ClusterManager` is created after Raft and then sets this field.
    */
   knowledge: NodeKnowledge;
   readonly isLeader: boolean;
@@ -71,9 +71,9 @@ export interface RaftView {
   readonly status: "on" | "off";
   readonly reason: string | null;
   /**
-   * Why this node cannot use its disk, for example because it is full. While the disk does not work, the
-   * node takes no part in Raft, and tries every few seconds to open its storage again. Null if the disk
-   * works.
+   * The reason why this node's storage has failed, such as a full disk. Null if the storage works. After a
+   * failure, the node takes no part in Raft until it has reopened the storage, which it tries every few
+   * seconds.
    */
   readonly storageFault: string | null;
   /**

@@ -14,9 +14,9 @@ interface Watched {
 }
 
 /**
- * Decides on the leader when leases expire. A lease's TTL starts when the leader first sees the grant or the
- * latest renewal. Every TTL restarts when the leader changes or resumes after being suspended. Only the
- * leader's clock is used, so clock skew between nodes cannot end a lease early.
+ * Runs on the leader and decides when leases expire. A lease's TTL starts when the leader first sees the
+ * grant or the latest renewal. Every TTL restarts when the leader changes or resumes after being suspended.
+ * Only the leader's clock is used, so clock skew between nodes cannot end a lease early.
  */
 export class LeaseKeeper {
   readonly #watched = new Map<string, Watched>();

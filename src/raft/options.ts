@@ -34,8 +34,8 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
 };
 
 /**
- * Maximum number of nodes in the option `nodes`, counting this node too. The cluster can grow beyond this
- * number.
+ * Maximum number of nodes in the option `nodes`, counting this node too. This limits only the list, not the
+ * size of the cluster.
  */
 export const LISTED_NODES_MAX = 256;
 /** The nodeId under which a Redis witness appears in the list of members. No node may use this nodeId. */

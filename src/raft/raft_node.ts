@@ -47,7 +47,8 @@ export interface RaftNodeContext {
   readonly logger: Logger;
   readonly options?: Partial<RaftNodeOptions>;
   /**
-   * Called with `hasFailed` false when the node starts, and with `hasFailed` true after the disk has failed.
+   * Opens Raft's storage when the node starts. After a disk failure, it is called again with `hasFailed` set
+   * to true.
    */
   readonly openStorage: (hasFailed: boolean) => RaftStorage | Promise<RaftStorage>;
   /**
@@ -56,8 +57,8 @@ export interface RaftNodeContext {
    */
   readonly expected: () => Expectation;
   /**
-   * The tie-breaking witness of a two-node cluster: the nodeId of a witness process, or a function that opens
-   * a store, such as Redis, for the witness's voting state. Default: no witness.
+   * The witness that breaks ties in a two-node cluster. A string is the nodeId of a witness process. A
+   * function opens a store, such as Redis, that holds the witness's state. Default: no witness.
    */
   readonly witness?: string | (() => Records) | undefined;
 }

@@ -100,8 +100,8 @@ export class Claims {
   }
 
   /**
-   * Schedules a sweep that frees the memory of dropped claims over the next turns of the event loop. When the
-   * sweep frees the winning claim on an id, it calls the `onChange` listeners with that id.
+   * Schedules an incremental sweep that frees the memory of dropped claims. The sweep notifies the `onChange`
+   * listeners whenever it removes an id's winning claim.
    */
   sweepLater(): void {
     this.#sweeping ??= this.#clock.timer(0, () => {
@@ -111,8 +111,8 @@ export class Claims {
   }
 
   /**
-   * Runs one step of an incremental recount of the table's claims. The call that finishes the recount
-   * corrects wrong counts and digests, and returns how many owners were affected. Other calls return 0.
+   * Recounts a part of the table's claims. After the last part, corrects each owner's count and digest, and
+   * returns the number of owners that needed a correction. Until then, returns 0.
    */
   verify(): number {
     return this.table.recount(VERIFY_SLOTS_PER_CALL)?.size ?? 0;

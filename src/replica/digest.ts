@@ -1,12 +1,15 @@
 /**
- * A digest of a set of claims: two 32-bit sums of hashes of each claim's id, handle and stamp. The digest
- * does not depend on the order of the claims, and adding or removing one takes constant time. It detects bugs
- * and lost changes. It need not detect tampering, because the links between nodes already do.
+ * A digest of a set of claims: two 32-bit sums of hashes of each claim's id, handle and stamp. The order of
+ * the claims does not matter, and adding or removing a claim takes constant time. Digests detect bugs and
+ * lost changes. Detecting tampering is left to the link layer.
  */
 export interface Digest {
   /** How many claims are in the set. */
   count: number;
-  /** Two sums of the claims' hashes, as unsigned 32-bit numbers. */
+  /**
+   * Each claim has two hashes. `low` is the sum of the first hashes and `high` is the sum of the second
+   * hashes, modulo 2^32.
+   */
   low: number;
   high: number;
 }

@@ -99,8 +99,8 @@ export class IdIndex {
   }
 
   /**
-   * Hashes the id's UTF-16 code units, starting from the seed. Each step mixes the high bits into the low ones.
-   * Without this mixing, only the low seven bits of the seed would decide which ASCII ids collide.
+   * Returns a seeded hash of the id's UTF-16 code units. Each step mixes the high bits into the low bits, so
+   * that collisions depend on the whole seed.
    */
   #hash(id: string): number {
     let hash = this.#seed;

@@ -15,7 +15,7 @@ import { decodeFrame, encodeFrame, type ReplicaFrame } from "./wire.ts";
 interface ReplicationPeer {
   readonly sender: ClaimSender;
   readonly receiver: ClaimReceiver;
-  /** The sequence number of this node's latest change that the peer has confirmed. */
+  /** The peer has confirmed this node's changes up to this sequence number. */
   confirmed: number;
   isSuspect: boolean;
   /** The `Confirmation`s that are waiting for this peer's answer, oldest first. */
@@ -25,11 +25,11 @@ interface ReplicationPeer {
 /** A promise that resolves when all peers have applied this node's changes up to `number`. */
 interface Confirmation {
   /**
-   * The sequence number of the last change that the peers must confirm. While `isAsked` is false, later calls
-   * of `confirmed()` share this object and may raise the number.
+   * The sequence number of the last change that the peers must confirm. `confirmed()` may raise this number
+   * until the request is sent to the peers.
    */
   number: number;
-  /** Whether the peers were asked to confirm the changes. */
+  /** Whether this node has sent the confirmation request to its peers. */
   isAsked: boolean;
   readonly promise: Promise<void>;
   readonly resolve: () => void;
@@ -48,7 +48,7 @@ export class Replication {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #peers = new Map<Session, ReplicationPeer>();
-  /** The promises that still wait for a peer, oldest first. */
+  /** The pending confirmations, oldest first. */
   readonly #confirmations = new Deque<Confirmation>();
   #heartbeats: Timer | undefined;
   #behind: Timer | undefined;
@@ -95,7 +95,7 @@ export class Replication {
     return this.#peers.get(session)?.receiver;
   }
 
-  /** Returns the session with the peer that `owner` stands for. */
+  /** Returns the session with the peer `owner`. */
   sessionOf(owner: Owner): Session | undefined {
     for (const [session, { receiver }] of this.#peers) if (receiver.owner === owner) return session;
     return undefined;
@@ -154,7 +154,7 @@ export class Replication {
     this.flush();
   }
 
-  /** While `suspected` is true, `confirmed()` does not wait for this peer. */
+  /** Sets whether the peer is suspected to have failed. `confirmed()` does not wait for suspected peers. */
   suspect(session: Session, suspected: boolean): void {
     const peer = this.#peers.get(session);
     if (peer === undefined) return;

@@ -9,8 +9,8 @@ import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
  * Sends this node's own claims to one peer, during one session: first a snapshot in pieces, then the frames
  * of the log.
  *
- * If claims change during the snapshot, the log's frames are sent before the next piece. So each piece
- * contains the current claims, and the peer can apply all frames in the order in which they arrive.
+ * Claims may change while the snapshot is being sent. The changes are sent before the next piece, so that the
+ * peer can apply all frames in the order in which they arrive.
  *
  * Sending pauses while `LANE_PENDING_BYTES_MAX` bytes are queued on the control lane. If the log drops unsent
  * changes during the pause, the peer gets a new snapshot.

@@ -26,8 +26,8 @@ import { IdIndex, NONE } from "./id_index.ts";
 export interface Owner {
   readonly nodeId: string;
   /**
-   * The generations of the owner's claims, oldest first. New claims are added to the last one. Empty after
-   * `drop()`.
+   * The generations (see the top of this file) of the owner's claims, oldest first. New claims go into the
+   * newest generation. Empty after `drop()`.
    */
   readonly generations: Generation[];
 }
@@ -45,7 +45,7 @@ interface Generation {
 interface Sweep {
   next: number;
   readonly end: number;
-  /** The indexes of dropped generations (see the top of this file). This pass frees their claims. */
+  /** The indexes of the dropped generations whose claims this sweep frees. */
   readonly dead: readonly number[];
 }
 
@@ -53,8 +53,8 @@ interface Sweep {
 interface Recount {
   next: number;
   /**
-   * The recomputed digests, by generation index. The table may change during the recount. When a slot changes
-   * after it was counted, these digests are updated too.
+   * The recomputed digests, by generation index. They are updated if a slot changes after the recount has
+   * visited it.
    */
   readonly digests: (Digest | undefined)[];
 }
@@ -81,8 +81,9 @@ export class ClaimTable {
   #sweep: Sweep | undefined;
   #recount: Recount | undefined;
 
-  // These arrays are indexed by slot. A handle has 47 bits and is stored in two parts. In a free slot the id
-  // is "", and `#handleLow` is the next free slot plus one.
+  // These arrays are indexed by slot. A 47-bit handle is split into `#handleLow` and `#handleHigh`. Free
+  // slots have the id "" and form a linked list: `#handleLow` holds the index of the next free slot, plus
+  // one.
   readonly #ids: string[] = [];
   #generationOf = new Uint16Array(SLOTS_AT_FIRST);
   #handleLow = new Uint32Array(SLOTS_AT_FIRST);
@@ -105,8 +106,8 @@ export class ClaimTable {
   }
 
   /**
-   * Starts a new generation. The next call of `settle(owner)` drops each of the owner's claims unless `put()`
-   * has stored it again in the meantime.
+   * Starts a new generation of the owner's claims. The next `settle(owner)` keeps only the claims that
+   * `put()` stores from now on.
    */
   renew(owner: Owner): void {
     if (this.#freeGenerations.length === 0 && this.#generations.length >= GENERATIONS_MAX) {
@@ -135,7 +136,7 @@ export class ClaimTable {
     this.settle(owner, 0);
   }
 
-  /** Returns the count and digest of the claims of `owner`. */
+  /** Returns the digest of the owner's claims, which includes the number of claims. */
   digestOf(owner: Owner): Digest {
     const sum = emptyDigest();
     for (const { digest } of owner.generations) {
@@ -204,8 +205,7 @@ export class ClaimTable {
     const cut = (): void => {
       found = [...new Set(found)].sort().slice(0, limit);
     };
-    // After a `cut()` that leaves `limit` ids, `last` is the highest of them. The loop skips higher ids,
-    // because they cannot be in the result.
+    // The highest id that can still be in the result. Undefined until a `cut()` leaves `limit` ids.
     let last: string | undefined;
     for (let slot = 0; slot < this.#ids.length; slot++) {
       const id = this.#ids[slot] as string;
@@ -245,8 +245,8 @@ export class ClaimTable {
       this.#heads.set(id, slot);
       return true;
     }
-    // If the previous winner's generation was dropped, listeners have not been told yet. In that case, always
-    // report a change, whichever claim wins now.
+    // If the previous winner was dropped, always report a change, because listeners still believe that the
+    // dropped claim is the winner.
     const isDropped = this.#generationAt(head) === undefined;
     const before = isDropped ? undefined : { owner: this.ownerAt(head), handle: this.handleAt(head) };
     this.#rebuild(id, head, owner, slot);
@@ -325,8 +325,10 @@ export class ClaimTable {
   }
 
   /**
-   * Rebuilds the chain of claims on `id`, strongest first. Adds the claim in slot `added` (unless NONE), and
-   * removes claims that belong to the owner `removed` or to a dropped generation.
+   * Rebuilds the chain of claims on `id`, strongest first. Removes the claims of dropped generations.
+   *
+   * @param removed an owner whose claims are also removed, or undefined
+   * @param added the slot of a claim to insert, or NONE
    */
   #rebuild(id: string, head: number, removed: Owner | undefined, added: number): void {
     const claims = added === NONE ? [] : [added];
@@ -397,7 +399,7 @@ export class ClaimTable {
     countClaim(digest, times, this.#ids[slot] as string, this.handleAt(slot), this.stampAt(slot));
   }
 
-  /** Makes the arrays an eighth longer. This wastes little memory, and the arrays are rarely copied. */
+  /** Grows the arrays by an eighth: a compromise between unused memory and frequent copying. */
   #grow(): void {
     const slots = Math.ceil(this.#stamps.length * 1.125);
     this.#generationOf = enlarged(this.#generationOf, new Uint16Array(slots));

@@ -51,8 +51,8 @@ export type PublishOptions = Omit<DeliverOptions, "messageId" | "acknowledge">;
  * undefined if no timeout was given. Concurrent calls resolve in the order in which they were made. Rejects
  * with `timeout`, `aborted` or `not-running`.
  *
- * Pass `timeoutMs` only if the application has set it. Do not pass the default delivery timeout: waiting for
- * one unresponsive peer could use it all up, and leave no time to send the message to the healthy nodes.
+ * Pass `timeoutMs` only if the application has set it. Discovery must not count towards the default delivery
+ * timeout, or one unresponsive peer could make messages to healthy nodes time out.
  */
 export type Joined = (options?: Pick<DeliverOptions, "timeoutMs" | "signal">) => Promise<number | undefined>;
 
@@ -68,7 +68,7 @@ export interface RouterOptions {
    * lane is full or their recipients are slow. Beyond the limit, messages get the outcome `backpressure`.
    */
   readonly waitingBytesMax: number;
-  /** How long the owner remembers the `messageId` of a message that has arrived, in milliseconds. */
+  /** How long the receiving node keeps a `messageId` for deduplication, in milliseconds. */
   readonly rememberMs: number;
   /**
    * The maximum number of message ids that the receiving node keeps for deduplication. The oldest are evicted
@@ -91,7 +91,7 @@ export interface InFlight {
   readonly connections: number;
   /** How many calls were passed to peers and are not answered yet. */
   readonly calls: number;
-  /** The total size of the messages that wait on this node, in bytes. */
+  /** The total size of the messages queued in this router, in bytes. */
   readonly waitingBytes: number;
 }
 

@@ -7,11 +7,11 @@ import type { Outcome } from "../lib/outcome.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import type { Wants } from "./contract.ts";
 
-/** A message as the owner of the connection receives it. */
+/** The parts of a message that a node needs to deliver it to one of its own clients. */
 export interface Message {
   /** A string is sent to the client as a text message, and bytes as a binary message. */
   readonly data: string | Bytes;
-  /** The length of `data`, in bytes of UTF-8. */
+  /** The size of `data` in bytes. A string is measured as UTF-8. */
   readonly bytes: number;
   readonly messageId: string | undefined;
   readonly wants: Wants;
@@ -38,19 +38,18 @@ export type Done = (answer: Answer, reply?: ReplyData) => void;
 export interface Carrier {
   /** The node that owns the target connections. */
   readonly nodeId: string;
-  /** Limits the bytes that this node queues for the connections of node `nodeId`. */
+  /** The byte limit for queued messages to the node `nodeId`. */
   readonly budget: ByteBudget;
   /** Must be called when a call ends before its answer arrives. A late answer is then ignored. */
   forget(call: Call): void;
   /**
-   * Waits until the slow connection `handle` accepts messages again, then calls `listener` once. The wait
-   * also ends if the connection closes or the session with the owner ends. Replaces any earlier listener for
-   * the handle.
+   * Calls `listener` once, when a slow connection accepts messages again. Also calls it if the connection
+   * closes or the session with the connection's owner ends. Replaces any earlier listener for `handle`.
    */
   whenWritable(handle: number, listener: () => void): void;
 }
 
-/** One message that the application sends to one or more connections, with one deadline for all of them. */
+/** One message that the application sends to one or more connections. All recipients share one deadline. */
 export class Delivery implements Message {
   readonly messageId: string | undefined;
   readonly wants: Wants;
@@ -149,7 +148,7 @@ export class Call {
   /** The outcome (such as `backpressure`) to report if the call is still queued at its deadline. */
   unsent: Outcome = "timeout";
   carrier: Carrier | undefined = undefined;
-  /** The owner's handle for the connection. Set when the call is passed to `carrier`. */
+  /** The number that identifies the connection on the node that owns it. Set when the call is sent. */
   handle = 0;
   /** True if no other call to this connection was in flight when this one was sent. */
   starts = false;

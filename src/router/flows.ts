@@ -29,16 +29,16 @@ class Flow {
   readonly connectionId: string;
   /** How many calls have no outcome yet. */
   open = 0;
-  /** How many calls `carrier` has not answered yet. */
+  /** How many calls were passed to `carrier` and are waiting for an answer. */
   inFlight = 0;
-  /** The carrier to which the calls in flight were passed. */
+  /** The `PeerCalls` or `LocalDelivery` that is handling the calls in flight. */
   carrier: Carrier | undefined = undefined;
   handle = 0;
   blocked: Blocked | undefined = undefined;
   /**
-   * Whether the connection's owner may already have answered `held`. Only the first `held` may block the
-   * flow: the owner answers `held` to every call in flight, but sends only one `writable` to unblock the
-   * flow. A flow that blocked again after that `writable` would stay blocked.
+   * Prevents repeated `held` answers from blocking the flow twice. The connection's owner answers `held` to
+   * every call in flight, but sends only one `writable`. If the flow blocked again after that `writable`,
+   * nothing would unblock it.
    *
    * Set when a `held` arrives. Also set when a call in flight times out or is aborted, because that call's
    * answer is ignored and may be `held`. Cleared by `restart()`.
@@ -158,7 +158,10 @@ export class Flows {
     return this.#flows.size;
   }
 
-  /** The bytes queued for local connections and for connections whose owner is unknown. */
+  /**
+   * The total size of the queued messages whose target connection is on this node or has not been located
+   * yet.
+   */
   get waitingBytes(): number {
     return this.#local.budget.used + this.#unplaced.used;
   }
@@ -259,8 +262,8 @@ export class Flows {
   }
 
   /**
-   * Marks a call as in flight. If the connection is local, delivers the call. If a peer owns the connection,
-   * returns that peer's `PeerCalls`, and the caller must send the call with `PeerCalls.hand()`.
+   * Marks a call as in flight. If the connection is local, delivers the call. Otherwise, returns the owner's
+   * `PeerCalls`. The call must then be sent with `PeerCalls.hand()`.
    */
   #carry(call: Call, flow: Flow, route: Route): PeerCalls | undefined {
     call.state = "carried";
@@ -311,8 +314,8 @@ export class Flows {
     do {
       if (flow.inFlight === 0) flow.restart();
       if (!flow.stalled) this.#drain(flow);
-      // Loops to retry calls that were refused synchronously. With no call in flight, no answer will arrive
-      // to trigger the retry.
+      // Normally the next answer triggers the retry of refused calls. If all calls were refused
+      // synchronously, no answer will arrive, so this loop retries them.
     } while (flow.inFlight === 0 && flow.blocked === undefined && flow.waits);
     flow.advancing = false;
     this.#closeIfIdle(flow);
@@ -362,10 +365,7 @@ export class Flows {
     this.#settle(call, outcome);
   }
 
-  /**
-   * Ends `call` with `outcome`. If the carrier has not answered yet, `Carrier.forget()` must run before this
-   * method.
-   */
+  /** Ends `call` with `outcome`. If `call` is still in flight, pass it to `Carrier.forget()` first. */
   #settle(call: Call, outcome: Outcome): void {
     const { delivery } = call;
     call.outcome = outcome;
@@ -421,7 +421,9 @@ export class Flows {
 
   // --- Blocked flows ---
 
-  /** Blocks the flow until the owner accepts messages for the slow connection again. */
+  /**
+   * Blocks the flow because its client is slow. The flow resumes when the client's node reports `writable`.
+   */
   #hold(flow: Flow, carrier: Carrier, handle: number): void {
     if (flow.held) return;
     flow.held = true;

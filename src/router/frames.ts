@@ -41,8 +41,8 @@ const REPLY_BYTES = 7;
 const TEXT = 1;
 
 /**
- * Control codes in the frame with which an owner answers calls. All other codes in that frame are delivery
- * outcomes, encoded as indexes into OUTCOMES.
+ * An owner answers calls with numeric codes. These are the control codes. Any other code is an index into
+ * `OUTCOMES`.
  */
 export const RUN = {
   /**
@@ -51,13 +51,15 @@ export const RUN = {
    */
   held: 32,
   /**
-   * A slow connection accepts messages again, so the caller can resend the messages that were answered with
-   * `held`. `Run.first` is the handle of that connection.
+   * Tells the caller that a slow client has caught up. The caller can now resend the messages that were
+   * answered with `held`. `Run.first` is the handle of the client's connection.
    */
   writable: 33,
-  /** The owner is closing the connection. The field `Run.first` holds the number of the close request. */
+  /**
+   * Answers a close request: the client's node is closing the connection. `Run.first` identifies the request.
+   */
   closing: 34,
-  /** The owner does not have the connection. `first` identifies the close request. */
+  /** The owner does not have the connection. The field `Run.first` holds the number of the close request. */
   notClosing: 35,
 } as const;
 const RUN_CODES: ReadonlySet<number> = new Set([...OUTCOMES.keys(), ...Object.values(RUN)]);
@@ -66,8 +68,9 @@ export interface MessageTarget {
   /** Below 2^47. */
   readonly handle: number;
   /**
-   * True if the sending node has no other message to this connection in flight. To keep messages in order, a
-   * receiving node that has refused one message (`RUN.held`) also refuses later ones until it sees this flag.
+   * True if the sending node has no other message in flight to this connection. After the receiving node has
+   * refused a message (`RUN.held`), it refuses all later messages until one has this flag. That keeps the
+   * messages in order.
    */
   readonly starts: boolean;
 }

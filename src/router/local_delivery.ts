@@ -20,10 +20,9 @@ const SWEEP_SIZE_MIN = 1_024;
  */
 interface Hold {
   /**
-   * The peers that have had a message refused with the answer `held`. This node refuses their later messages
-   * too, so that messages in flight cannot overtake the refused one. Once a peer has received all the
-   * refusals, it sets the `starts` flag on its next message. A peer leaves this set when that message
-   * arrives, or when the connection or the session ends.
+   * The peers whose messages this node currently refuses with `held`. After one refusal, this node also
+   * refuses the peer's later messages, so that they cannot overtake the refused message. A peer stays in this
+   * set until it resumes sending with the `starts` flag, or until the connection or the session ends.
    */
   readonly marked: Set<Answers>;
   /** Peers that must be told when the connection accepts messages again. */
@@ -72,7 +71,8 @@ export class LocalDelivery implements Carrier {
    */
   receive(peer: Answers, frame: MessageFrame): void {
     const { text, messageId, wants } = frame;
-    // `#sendOnce` holds on to a message with a `messageId` until the message has an outcome.
+    // `#sendOnce` retains a message that has a `messageId` until its outcome is known. Compact the payload,
+    // so that it does not keep the whole packet in memory.
     const payload = text || messageId === undefined ? frame.payload : compactBytes(frame.payload);
     const message: Message = {
       data: text ? asText(payload, "a text message") : payload,

@@ -40,14 +40,14 @@ const TOPIC_BYTES_MAX = 256;
 const ERROR_BYTES_MAX = 65_536;
 
 /**
- * The maximum number of refused topics remembered per peer. Beyond that, a request without a handler gets an
- * `error` frame instead of a `refusal`.
+ * The maximum number of topics in a peer's `refused` set. Once the set is full, this node reports a missing
+ * handler with an `error` frame, which needs no later `offer`.
  */
 const REFUSED_TOPICS_MAX = 1_000;
 
 const FORM = { bytes: 0, text: 1, replyBytes: 2, replyText: 3, error: 4, refusal: 5, offer: 6 } as const;
 
-/** Answers a request of another node, or of this one. Returns text, bytes or a promise of them. */
+/** Answers a request from any node, including this one. Returns text or bytes, or a promise of either. */
 export type NodeRequestHandler = (data: string | Bytes, from: { readonly nodeId: string }) => unknown;
 
 export type NodeRequestOptions = Pick<DeliverOptions, "timeoutMs" | "signal">;
@@ -72,7 +72,7 @@ interface Question {
 
 interface RequestPeer {
   readonly queue: FrameQueue;
-  /** The topics for which the peer has reported that it has no handler. */
+  /** The topics that the peer has said it does not handle. */
   readonly unhandled: Set<string>;
   /** The topics for which this node has told the peer that it has no handler. */
   readonly refused: Set<string>;
@@ -85,7 +85,8 @@ export class NodeRequests implements LinkService {
   /** By nodeId. */
   readonly #peers = new Map<string, RequestPeer>();
   /**
-   * By target nodeId: how many requests are waiting for `joined()`. Later requests must not overtake them.
+   * The number of requests that are waiting for `joined()`, by target nodeId. Used to keep the requests to
+   * each node in order.
    */
   readonly #waiting = new Map<string, number>();
   readonly #writer = new ByteWriter();

@@ -99,8 +99,8 @@ export class PeerCalls implements Carrier {
   }
 
   /**
-   * Handles an answer from the peer. `run` holds the answer and the range of calls or connections to which
-   * the answer applies.
+   * Handles an answer from the peer. One answer (a run) covers a range of calls or, for `writable`, a range
+   * of connections.
    */
   receive(run: Run): void {
     if (run.code === RUN.writable) return this.#endHolds(run.first, run.count);
@@ -128,8 +128,8 @@ export class PeerCalls implements Carrier {
   }
 
   /**
-   * Must be called when the session has ended. Answers all calls: with `node-lost` if they were sent, since
-   * they may have arrived, and otherwise with `unsent`.
+   * Must be called when the session has ended. Calls in flight get the answer `node-lost`, since they may
+   * have arrived. Queued calls get the answer `unsent`.
    */
   end(): void {
     const sent = [...this.#sent.values()];

@@ -103,7 +103,7 @@ export class Publisher implements LinkService {
   readonly #answers: Requests<Published>;
   /** By nodeId. */
   readonly #peers = new Map<string, FrameQueue>();
-  /** Sessions whose peers have been silent for some time. Publications do not wait for their answers. */
+  /** The sessions of peers that are suspected to be down. A publication does not wait for these peers. */
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
   /**
@@ -111,7 +111,7 @@ export class Publisher implements LinkService {
    * queued while the memory budget for clients is used up.
    */
   #passing: Promise<Published> | undefined;
-  /** Limits the bytes of the publications that are queued behind `#passing`. */
+  /** Limits the total size of the queued publications. */
   readonly #waiting: ByteBudget;
   readonly #origin: number;
   #lastNumber = 0;
@@ -277,7 +277,8 @@ export class Publisher implements LinkService {
   }
 
   /**
-   * Stops waiting for a node's answers while it is suspected. The node may still deliver the publications.
+   * Stops waiting for answers from a peer that is suspected of having failed. The peer may still deliver the
+   * publications.
    */
   suspect(session: Session, suspected: boolean): void {
     if (!suspected) return void this.#suspects.delete(session);
@@ -323,7 +324,8 @@ export class Publisher implements LinkService {
     const { clock, memory, recipients, heard } = this.#context;
     const { audience, except, head } = copies.to;
     heard?.(audience, copies.data, head);
-    // The memory that the message takes for one SDK client. For a plain client, it takes a little less.
+    // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
+    // clients.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     const tally = new Tally();
     const passOn = (connections: Iterable<Recipient>): Published | Promise<Published> => {
@@ -335,8 +337,8 @@ export class Publisher implements LinkService {
         if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
           tally.accepted++;
           const copy = copies.for(outbox.sink);
-          // Sends without a deadline. The publisher is told that this connection has accepted the message, so
-          // the message must not expire in the outbox.
+          // Sends without a deadline: the message is already counted as accepted, so it must not expire in
+          // the outbox.
           outbox.send(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
         } else (waiting ??= []).push(connection);
       }
@@ -363,8 +365,8 @@ class Tally {
   unknown = 0;
   readonly done = (outcome: SendOutcome): void => {
     if (outcome !== "delivered") this.accepted--;
-    // `backpressure` means that a connected client has missed the message. To show the publisher that
-    // delivery was incomplete, this node adds itself to the result's count of `unknown` nodes.
+    // `backpressure` means that a connected client missed the message. `unknown` counts the nodes on which
+    // delivery may be incomplete, so this node counts itself.
     if (outcome === "backpressure") this.unknown = 1;
   };
 }
@@ -372,7 +374,7 @@ class Tally {
 /** The encodings of one message for plain clients and SDK clients. Each is created only once. */
 class Copies {
   readonly data: string | Bytes;
-  /** The length of the message as UTF-8. */
+  /** The length of the message in bytes. Text is measured as UTF-8. */
   readonly bytes: number;
   readonly to: ResolvedAddress;
   readonly #frame: () => Bytes;

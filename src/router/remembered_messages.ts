@@ -3,12 +3,12 @@ import { arrived, type Outcome } from "../lib/outcome.ts";
 import type { RouterOptions } from "./contract.ts";
 import type { Answer } from "./delivery.ts";
 
-/** Retries of a message wait for the result of the first attempt. At most this many may wait per message. */
+/** The maximum number of retries that may wait for the result of a message's first attempt. */
 const RETRIES_MAX = 64;
 
 /** One attempt to send a message that has a `messageId`: the first attempt or a retry. */
 export interface Attempt {
-  /** Reports the message's outcome to its sender. */
+  /** Reports the outcome to the sender of the message. */
   readonly done: (answer: Answer) => void;
   /**
    * Called instead of `done` if this attempt was waiting for an earlier attempt that has now timed out. This
@@ -47,8 +47,8 @@ export class RememberedMessages {
    * For a new message, returns a function. The caller must send the message and pass the outcome to that
    * function.
    *
-   * For a duplicate, returns undefined, and the caller must not send the message. This class calls
-   * `attempt.done` or `attempt.sendAgain`, either at once or later.
+   * For a duplicate, returns undefined, and the caller must not send the message. The outcome is passed to
+   * `attempt.done`. If the earlier copy times out, `attempt.sendAgain` is called instead.
    */
   begin(handle: number, messageId: string, attempt: Attempt): ((answer: Answer) => void) | undefined {
     const key = `${handle} ${messageId}`;

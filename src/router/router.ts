@@ -209,15 +209,14 @@ export class ClusterRouter implements LinkService {
     let denied: number | undefined;
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
-      // When a node answers that the connection is gone, `denied` records the timestamp of that route.
-      // Retrying the same route could loop forever.
+      // Give up if the lookup returns the route that has just failed. Retrying that route could loop forever.
       if (route === undefined || route.stamp === denied) return false;
       const { nodeId, handle } = route;
       if (route.local) return this.#local.close(handle, code, reason);
       const action = `close connection ${shown(connectionId)} on node ${shown(nodeId)}`;
       const session = this.#peers.get(nodeId)?.session;
       if (session === undefined) {
-        throw new FlotillaError("node-lost", `cannot ${action}: this node has no session with that node`);
+        throw new FlotillaError("node-lost", `cannot ${action}: there is no session with that node`);
       }
       const request = (number: number): void => {
         session.send(CONTROL, ROUTER_PORT, encodeClose({ number, handle, code, reason }));
@@ -229,9 +228,8 @@ export class ClusterRouter implements LinkService {
   }
 
   /**
-   * Called when a message that this node has sent did not arrive at a connection, or may not have arrived.
-   * The listener runs once for each such connection. `nodeId` is the node that owns, or last owned, the
-   * connection, or null if that node is unknown.
+   * Sets the listener for this node's failed or unconfirmed deliveries. The listener runs once per message
+   * and connection. Its `nodeId` argument is the connection's last known owner, or null if none is known.
    */
   set onUndelivered(listener: UndeliveredListener) {
     this.#flows.onUndelivered = listener;

@@ -17,8 +17,8 @@ import { openStandard, type ServerWebSocket } from "./sockets/standard_sockets.t
 const CONNECTING = 0;
 
 /**
- * The options of `acceptor()`. Connection limits do not apply, because the application accepts the
- * connections.
+ * The options of `acceptor()`. There are no connection limits here: the application's own server must enforce
+ * them.
  */
 export interface AcceptorOptions extends ClientOptions, ClientHandlers {}
 

@@ -125,8 +125,8 @@ const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt
  */
 export function admissionOf(identity: Identity | null, wished: string | null, serving: Serving): Admission {
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
-  // Without type checks, `authenticate` may return a boolean instead of an identity. A result of `false` must
-  // not admit the client.
+  // An `authenticate` function written in JavaScript may return a boolean instead of an identity. A result of
+  // `false` must not admit the client.
   if (typeof identity !== "object") {
     serving.logger.error("refused a client: its identity is not an object", {
       identity: shown(identity),
@@ -159,8 +159,8 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
   const now = serving.clock.wallTime();
-  // The time in a JSON Web Token is in seconds. If the application has not converted it to milliseconds, the
-  // number looks like a time in January 1970.
+  // Detects an `expiresAt` given in seconds, as in a JSON Web Token. Read as milliseconds, such a value is a
+  // date in January 1970.
   const isInSeconds = expiresAt > 0 && expiresAt < now / 100;
   if (typeof expiresAt !== "number" || Number.isNaN(expiresAt) || isInSeconds) {
     serving.logger.error("refused a client: its identity has an invalid expiresAt", {

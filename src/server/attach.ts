@@ -181,7 +181,7 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
     );
     return isTaken || Reflect.apply(emit, server, [event, ...args]);
   };
-  // Without a listener, the server would not emit upgrades.
+  // The server emits `upgrade` events only if it has a listener for them.
   server.on("upgrade", answerWithoutUpgrade);
   if (shouldUpgradeCallback === undefined) return;
   // An upgrade request that is not for the cluster (h2c, for example) is handled as an ordinary request,

@@ -19,8 +19,8 @@ interface Wish {
   /** How many times the client has asked to subscribe. */
   requests: number;
   /**
-   * The member `info` from the latest permission check. The client may renew its credentials while a
-   * subscribe request is pending, and that request must then use the new `info`.
+   * The client's presence data, from the latest permission check. If the client renews its credentials while
+   * a subscribe request is pending, that request must use the new value.
    */
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
@@ -133,9 +133,8 @@ export class ClientChannels {
   }
 
   /**
-   * Subscribes the client to `channel` if the client is authorized. If this call fails, the client loses any
-   * subscription that it already had to the channel, unless `subscribe()` has since been called again for the
-   * same channel.
+   * Subscribes the client to `channel` if the client is authorized. If the most recent call for a channel
+   * fails, the client also loses its existing subscription to that channel.
    */
   async subscribe(channel: string, presence = false): Promise<void> {
     // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
@@ -196,16 +195,15 @@ export class ClientChannels {
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
    * identity adds, and ends subscriptions that are no longer allowed.
    *
-   * If `authorize` throws or times out for a channel, this method closes the connection, so that the SDK
-   * reconnects and subscribes again. If it only removed the client from that channel, the SDK would never
-   * resubscribe.
+   * If `authorize` throws or times out, this method closes the whole connection. The SDK resubscribes after a
+   * reconnect, but not after a removal from a channel.
    */
   async renewed(identity: Identity): Promise<void> {
     const earlier = [...this.#subscribed];
     const added = this.#rights.renew(identity).filter((channel) => !this.#subscribed.has(channel))
       .map((channel) => [channel, this.#wishFor(channel)] as const);
-    // Rechecks existing subscriptions first. Revoking some of them may free room for the added channels under
-    // the subscription limit.
+    // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
+    // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
       await Promise.all(wishes.map(([channel, wish]) => this.#enterOrRevoke(channel, wish)));
     }
@@ -227,11 +225,12 @@ export class ClientChannels {
   }
 
   /**
-   * Checks the client's right to publish. Concurrent publications to one channel share one check. With a
-   * check each, `authorize` could answer out of order and so reorder the publications.
+   * Checks the client's right to publish. Concurrent publications to one channel share one check, because
+   * separate checks could finish out of order and reorder the publications.
    *
-   * The check starts after `authorize` has decided on a pending subscribe request for the channel. Otherwise,
-   * a client that has reconnected would miss the publications that it queued while it was disconnected.
+   * If the client is also subscribing to the channel, the check waits until `authorize` has decided on the
+   * subscription. Otherwise, a publication could overtake the subscription, and the client would not receive
+   * its own message.
    */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();

@@ -168,7 +168,8 @@ export const VERBS = {
 function withConnectionId(identity: Identity, connectionId: string): ChannelAccess["identity"] {
   const copy = { ...identity, connectionId };
   if (isPlainObject(identity)) return copy;
-  // Getters and methods must run with `identity` as `this`. They may use private fields, which `copy` lacks.
+  // Runs getters and methods on the original `identity`, because they may use private fields that `copy`
+  // lacks.
   const get = (original: Identity, key: PropertyKey): unknown => {
     const value: unknown = Reflect.get(original, key);
     const isMethod = typeof value === "function" && key !== "constructor" && !Object.hasOwn(original, key);

@@ -40,7 +40,7 @@ import {
 
 /** All clients without tags share this empty object, to save memory. */
 const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
-/** The frame that shows an SDK client that this node is alive. */
+/** This node sends this frame to tell an SDK client that the node is alive. */
 const HEARTBEAT = encodePong();
 
 /**
@@ -66,7 +66,7 @@ export function clientRoute(
     const loopbackOnly = context?.loopbackOnly ?? false;
     const { headers } = c.req.raw;
     const own = {
-      // This is a getter, because few requests need these URLs, and collecting them from all nodes takes time.
+      // Computed lazily: collecting the URLs of all nodes takes time, and few requests need them.
       get urls() {
         return pagesOfNodes(cluster);
       },
@@ -341,7 +341,8 @@ class Client implements ConnectionSink {
 
   /**
    * Calls `onMessage` for a message that the client has sent with `acknowledge`. If `onMessage` fails, this
-   * method rejects, and the connection stays open. For all other messages, a failure closes the connection.
+   * method rejects, and the connection stays open. Without `acknowledge`, the same failure would close the
+   * connection.
    */
   async #confirmed(data: string | Bytes): Promise<void> {
     const call = async (): Promise<unknown> =>
@@ -367,8 +368,8 @@ class Client implements ConnectionSink {
 
   /**
    * Increments `messagesIn` and checks the length of an SDK client's message. If the message is too long,
-   * closes the socket and returns false. The socket's own size limit is too high for this check, because that
-   * limit includes room for the SDK's framing.
+   * closes the socket and returns false. The socket itself accepts slightly longer messages, to leave room
+   * for the SDK's framing.
    */
   #accepts(data: string | Bytes): boolean {
     this.messagesIn++;
@@ -440,7 +441,7 @@ class Client implements ConnectionSink {
     return this.#ownChannels?.removedFrom(channel) === true;
   }
 
-  /** Must be called when the client has new credentials. */
+  /** Updates the client's identity and channel rights after the client has renewed its credentials. */
   renewed(identity: Identity): void {
     const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
     this.#identity = identity;

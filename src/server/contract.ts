@@ -27,8 +27,8 @@ import type { ResolvedLimits, ServerLimits } from "./limits.ts";
 export type { RemoteAddress };
 
 /**
- * Called when a socket has opened. Returns the handlers for its events. If it throws, the socket closes with
- * 1011.
+ * Called when a socket has opened. Returns the socket's event handlers. If this function throws, the socket
+ * closes with 1011.
  */
 export type OpenSocket = (socket: Socket) => SocketEvents;
 
@@ -139,7 +139,7 @@ export interface ClientSettings {
 export interface ExchangeSettings extends ClientSettings {
   readonly fetch: ListenOptions["fetch"];
   readonly refuse: ListenOptions["refuse"];
-  /** See `RequestContext`. */
+  /** Whether this process terminates TLS. */
   readonly usesTls: boolean;
   /** See `RequestContext`. */
   readonly loopbackOnly: boolean;
@@ -156,7 +156,7 @@ export interface ListenSettings extends ExchangeSettings {
 export interface AdapterServer {
   /** The bound port, assigned by the operating system if `ListenSettings.port` is 0. */
   readonly port: number;
-  /** See `Listener.close()`. Called once. */
+  /** Closes the server as described in `Listener.close()`. Called only once. */
   close(): Promise<void>;
 }
 

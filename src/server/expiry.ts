@@ -8,22 +8,21 @@ import type { Admission } from "./admission.ts";
 import type { Identity, Serving } from "./serving.ts";
 
 /**
- * A client is asked for new credentials this many ms before the old ones expire. If less than twice this time
- * remains, it is asked after half of the remaining time.
+ * The server asks a client for new credentials this many ms before the old ones expire, but not before half
+ * of their remaining lifetime has passed.
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The minimum interval between two requests for new credentials, in ms. The interval halves as the expiry
- * approaches. Once it falls below this value, the server sends no more requests and waits for the expiry.
+ * The server asks for new credentials more and more often as the expiry approaches. It stops asking once the
+ * interval would be shorter than this many ms.
  */
 const RENEW_MS_MIN = 20;
 /**
- * The maximum number of renewals that a client can save up. Each time the server asks for new credentials,
- * the client may renew once. The server normally asks about 12 times in the last minute before the
- * credentials expire.
+ * The maximum number of unanswered renewal requests that the server counts. Each counted request allows the
+ * client to renew once. The server normally sends about 12 in the last minute before the credentials expire.
  *
- * Each renewal restarts the `authorize` checks. Without this limit, a client could save up many renewals and
- * use them to keep postponing a refusal.
+ * Each renewal restarts the `authorize` checks. Without this limit, a client could collect many requests and
+ * then renew again and again to postpone a refusal.
  */
 const UNANSWERED_MAX = 16;
 
@@ -58,7 +57,7 @@ export class Expiry implements SocketEvents {
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
-  /** The sequence number of the last renewal received. */
+  /** The sequence number of the latest credential renewal that the client has sent. */
   #lastReceived = 0;
   /** The sequence number of the last renewal accepted. */
   #lastAccepted = 0;

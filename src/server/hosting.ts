@@ -139,8 +139,8 @@ function hostOf(c: HttpContext): Host | undefined {
   return {
     from: { address: hostname, port },
     port: 0,
-    // Deno does not report the address on which the server listens, so this value is a guess: the server
-    // counts as loopback-only if this client has connected from a loopback address.
+    // Deno does not report the server's listening address. If the client's address is a loopback address,
+    // assumes that the server listens only on loopback.
     loopbackOnly: isLoopback(hostname ?? ""),
     upgrade: (wanted, sockets, settings) => upgradeOnDeno(request, wanted, sockets, settings),
   };

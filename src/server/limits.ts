@@ -16,9 +16,9 @@ export interface ServerLimits {
    * systems other than Linux, and on Deno without `--allow-all`, the server cannot count descriptors, so
    * there is no limit by default.
    *
-   * On Bun, `unfinishedBytes` cannot limit the memory for partly received messages. So the default is also
-   * capped: one message of the maximum size from every client must fit into half of the memory. This cap does
-   * not apply if you call `Bun.serve` yourself, because your `maxPayloadLength` then sets the maximum size.
+   * On Bun, the default is at most half of the memory divided by the maximum message size. This cap bounds
+   * the memory for partly received messages, because `unfinishedBytes` has no effect on Bun. The cap does not
+   * apply if you call `Bun.serve` yourself.
    */
   readonly connections?: number | false | undefined;
   /** The maximum number of connected clients per address. Further clients get status 429. Default 1,000. */

@@ -127,8 +127,8 @@ export function clientSettings(
     logger: briefLogger(logger, clock),
     limits,
     proxies: new Proxies(options.trustProxy),
-    // `limits.messageBytes` is the limit for plain clients. The server also serves SDK clients and nodes,
-    // whose messages may be longer.
+    // Messages from SDK clients and from nodes may exceed `limits.messageBytes`, so the server needs a higher
+    // limit.
     messageBytesMax: Math.max(sdkMessageBytesMax(limits.messageBytes), PACKET_BYTES_MAX),
     heartbeatTimeoutMs: options.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS_DEFAULT,
   };

@@ -16,16 +16,16 @@ import {
 } from "./upgrade.ts";
 
 /**
- * The rate limit for logging refusals and explaining them to the refused node: a small burst, then one per
- * minute. Most runtimes do not tell the dialling node why its upgrade failed. So the server accepts the
- * socket, and sends the explanation as the close reason. Above the limit, the server only answers with the
- * status 403, which is cheaper.
+ * Limits how often the server explains why it refuses a node: a small burst, then once per minute. The server
+ * logs the reason, accepts the socket, and closes the socket with that reason. (Most runtimes do not tell the
+ * dialling node why an upgrade failed.) Above the limit, the server just answers with the status 403, which
+ * is cheaper.
  */
 const EXPLANATIONS = { burst: 8, perSecond: 1 / 60 };
 /**
- * Limits how many handshakes from strangers (callers without the cluster's secret) reach the router: a small
- * burst, then one per second. The listener refuses the rest directly, at a much lower CPU cost. Otherwise, a
- * flood of strangers could delay the handshakes of real nodes until they time out.
+ * Limits how many handshakes from strangers (callers without the cluster's secret) reach the HTTP router. The
+ * listener refuses the rest before routing, which costs much less CPU. Without this limit, a flood of
+ * strangers could make the handshakes of real nodes time out.
  */
 const ROUTED_STRANGERS = { burst: EXPLANATIONS.burst, perSecond: 1 };
 /**
@@ -57,8 +57,8 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
       const end = {
         address,
         private: remote.loopback || context?.usesTls === true,
-        // `remote.loopback` could miss a node on this machine: that flag is false for every address in
-        // `trustProxy`, even a loopback address.
+        // Do not use `remote.loopback` here: it is false for a loopback address that is listed in
+        // `trustProxy`.
         sameHost: isLoopback(remote.address),
       };
       // The socket accepts messages of `PACKET_BYTES_MAX` bytes even if the transport has a lower packet
@@ -83,8 +83,8 @@ export function nodeRoute(cluster: ServedCluster, acceptor: SocketAcceptor): (c:
 }
 
 /**
- * Returns a `ListenOptions.refuse` callback that rate-limits handshakes from callers without the cluster's
- * secret. See `ROUTED_STRANGERS`.
+ * Returns a callback for `ListenOptions.refuse`. The callback rate-limits the handshakes of callers that do
+ * not know the cluster's secret. See `ROUTED_STRANGERS`.
  */
 export function refuseStrangers(cluster: ServedCluster): ListenOptions["refuse"] {
   const { acceptor, clock } = cluster.serving;

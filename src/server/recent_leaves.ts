@@ -14,7 +14,7 @@ const PERIOD_MS = 1_000;
  */
 export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
-  /** How many times the client has left each channel in the current period, which lasts `PERIOD_MS`. */
+  /** For each channel, how often the client has left it in the current period. A period lasts `PERIOD_MS`. */
   readonly #counts = new Map<string, number>();
   /** Fires at the end of the current period. */
   #timer: Timer | undefined;
@@ -35,7 +35,7 @@ export class RecentLeaves {
     return (this.#pause ??= Promise.withResolvers()).promise;
   }
 
-  /** Resets the counts, and lets delayed subscriptions proceed. */
+  /** Forgets how often the client has left each channel, and lets its delayed subscriptions proceed. */
   clear(): void {
     this.#counts.clear();
     this.#timer?.cancel();

@@ -91,7 +91,9 @@ export function flotillaRoutes(cluster: ServedCluster, options: HostedOptions = 
   return publicRoutes(cluster, options).route("/", nodeRoutes(cluster, options.path));
 }
 
-/** Returns the routes of `flotillaRoutes()`, except the one for other nodes. */
+/**
+ * Returns the HTTP routes and the WebSocket endpoint for clients. Omits the endpoint to which peers connect.
+ */
 export function publicRoutes(cluster: ServedCluster, options: HostedOptions): HonoApp<ServerBindings> {
   return httpRoutes(cluster, options).route("/", clientRoutes(cluster, options));
 }
@@ -145,8 +147,8 @@ export function nodeRoutes(
 }
 
 /**
- * Answers whether this node accepts clients. A node also accepts clients while the cluster has no Raft leader,
- * because messages do not need one.
+ * Handles `/readyz`, which reports whether this node accepts clients. A node can be ready without a Raft
+ * leader, because message delivery does not need one.
  */
 function readiness(c: HttpContext, cluster: ServedCluster): Response {
   const reasons: string[] = [];

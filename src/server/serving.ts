@@ -108,7 +108,7 @@ export interface Identity {
 export interface ChannelAccess {
   /**
    * A shallow copy of the identity that `authenticate` returned, plus the client's connectionId. If the
-   * identity is an instance of a class, its getters and methods run on the original.
+   * identity is a class instance, `this` in its getters and methods is the original object.
    */
   readonly identity: Identity & { readonly connectionId: string };
   readonly kind: "channel";
@@ -131,11 +131,11 @@ export interface RouteOptions {
   /**
    * Returns the identity of the client that sent a handshake, or null to refuse the client. The client is
    * also refused if this function throws or takes more than 10 s, or if the URL has an `?id=` that differs
-   * from the returned connectionId. `remote` is the client's address. Behind a proxy, set `trustProxy`, or
-   * `remote` is the proxy's address.
+   * from the returned connectionId. `remote` is the client's address. Behind a proxy, `remote` is the proxy's
+   * address unless you set `trustProxy`.
    *
-   * Without `authenticate` anybody may connect. Then clients can choose their id with `?id=` only if the
-   * cluster has the option `dev`: otherwise they could take over the connections of others.
+   * Without `authenticate`, anybody may connect, and `?id=` works only if the cluster has the option `dev`.
+   * This restriction keeps a client from taking over another client's connection by choosing the same id.
    */
   readonly authenticate?: (
     request: Request,

@@ -1,9 +1,9 @@
 import { Deque } from "../lib/deque.ts";
 
 /**
- * Handles the messages of one client in order, with limited concurrency. If the handler
- * returns a promise, the message counts as handled when this promise has settled. If a handler fails, all
- * messages that are waiting are dropped, and their promises resolve.
+ * Handles the messages of one client in order, with limited concurrency. A handler that returns a promise
+ * counts as running until the promise settles. If a handler fails, all waiting messages are dropped, and
+ * their `take()` calls resolve.
  */
 export class Turns {
   readonly #concurrency: number;
@@ -59,7 +59,9 @@ export class Turns {
   }
 }
 
-/** Some database clients return objects that have `then`, but are not instances of Promise. */
+/**
+ * Whether `value` has a `then` method. Some database clients return such objects instead of real promises.
+ */
 function isThenable(value: unknown): value is PromiseLike<unknown> {
   return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
 }

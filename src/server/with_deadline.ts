@@ -3,7 +3,7 @@ import type { Clock } from "../lib/clock.ts";
 /** How long `authenticate` and `authorize` may take, in milliseconds. */
 export const DECISION_MS_MAX = 10_000;
 
-/** Calls `decide`. Rejects if it throws or takes too long. */
+/** Resolves with the result of `decide()`. Rejects if `decide()` throws or exceeds `DECISION_MS_MAX`. */
 export async function withDeadline<Answer>(
   clock: Pick<Clock, "timer">,
   decide: () => Answer | Promise<Answer>,

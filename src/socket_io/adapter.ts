@@ -23,9 +23,8 @@ export interface SocketIoNamespace {
 }
 
 /**
- * Room names as they are sent between servers. Each name is wrapped in an object, because JSON turns
- * `undefined` in an array into `null`. Otherwise, an accidental `io.to(undefined)` would reach the clients in
- * the room `null`.
+ * Room names as they are sent between servers. Each name is wrapped in an object. In a plain array, JSON
+ * would turn `undefined` into `null`, and an accidental `io.to(undefined)` would reach the room `null`.
  */
 type Rooms = readonly { readonly name: string }[];
 
@@ -45,13 +44,13 @@ export type Message =
   /** The receiver answers with a `ServerAnswer`. */
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
-   * The receiver answers with the number of clients that got the event. Later, the receiver sends the
-   * clients' acknowledgements back by calling `requestNode()` with the topic in `acks`.
+   * The receiving server answers with the number of clients that got the event. It sends the clients'
+   * acknowledgements later, with `requestNode()`. `acks` is the topic for those requests.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
   /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
   | { readonly type: "fetch"; readonly to: Target }
-  /** The receiver answers with `true`. */
+  /** Counts the servers. Each server answers with `true`. */
   | { readonly type: "count" };
 
 /** A server's acknowledgement of an event. `value` is the listener's answer, encoded by `encodeValue()`. */
@@ -76,7 +75,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   readonly #events: SocketIoNamespace;
   #id: string;
   #isClosed = false;
-  /** Each function ends one pending wait for acknowledgements. `close()` calls all of them. */
+  /** Callbacks that stop waiting for acknowledgements, one per pending wait. `close()` calls all of them. */
   readonly #waits = new Set<() => void>();
   /**
    * How many servers the current broadcast was sent to. Set only briefly, for Socket.IO's call of
@@ -101,9 +100,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   /**
-   * Adds a socket to `rooms`. A call on a closed adapter means that the application has reattached its
-   * Socket.IO server, so the adapter registers again. Socket.IO gives adapters no other notice of a
-   * reattached server.
+   * Adds a socket to `rooms`. Also reopens this adapter if it was closed, because this call is the only sign
+   * that the application has reattached its Socket.IO server.
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     if (this.#isClosed) this.#id = this.#servers.join(this);
@@ -332,7 +330,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 }
 
-/** Returns the number of servers, including this one. A node that has not answered counts as one server. */
+/**
+ * Counts the Socket.IO servers, including this one. Assumes one server on each node that has not answered.
+ */
 function serversIn({ answers, silent }: Answers<unknown>): number {
   return 1 + answers.length + silent;
 }

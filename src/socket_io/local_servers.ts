@@ -8,15 +8,16 @@ import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
-/** The name of the node-to-node requests that carry all messages between Socket.IO servers. */
+/** Socket.IO servers send all their messages to each other as node-to-node requests with this name. */
 const REQUEST = "socket.io";
 /**
  * A batch is sent at once when it exceeds this many bytes. A smaller batch is usually sent in a microtask.
  */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
- * While this many requests are in flight, a batch collects messages for `BUSY_BATCH_MS`. Without this delay,
- * a loop that awaits after each event would make more requests than a node accepts.
+ * While this many requests are in flight, each batch waits `BUSY_BATCH_MS` for more messages. Otherwise, an
+ * application with an `await` after every `emit()` would cause one request per event and exceed the node's
+ * request limit.
  */
 const BUSY_REQUESTS = 1_000;
 const BUSY_BATCH_MS = 1;
@@ -27,8 +28,8 @@ const BUSY_BATCH_MS = 1;
 const DELIVERY_MS = 60_000;
 /**
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
- * at startup, when messages pile up until the peers connect. After that, messages first reach the cluster's
- * lower limit for each peer (`waitingBytesMax`).
+ * at startup, when messages pile up until the peers connect. For connected peers, the cluster has its own,
+ * stricter limit (`waitingBytesMax`).
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 
@@ -111,11 +112,14 @@ export class LocalServers<Message> {
     if (this.#byName.size > 0) return;
     this.#stopListening?.();
     this.#stopListening = undefined;
-    // The last server has closed. A shutdown of the node would discard the batches that are still queued.
+    // The last Socket.IO server on this node has closed. Make the node's shutdown wait for the queued
+    // batches, so that they are not lost.
     this.#cluster.serving.handling(Promise.all(this.#deliveries));
   }
 
-  /** Sends a message to the same namespace of all other servers. Throws if the message cannot be encoded. */
+  /**
+   * Sends a message to `namespace` on all servers except `sender`. Throws if the message cannot be encoded.
+   */
   tell(sender: string, namespace: string, message: Message): void {
     const encoded = encodeValue(message);
     // A very long message gets its own batch, so that no other message is lost if a node refuses the batch as

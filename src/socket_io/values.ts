@@ -6,16 +6,17 @@ type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
 
 /**
- * One step of the depth-first walk in which `decodeValue()` restores binary values. A step refers to the
- * property `key` of the object that the walk has reached at `depth`.
+ * An instruction that tells `decodeValue()` where to restore binary data. The steps form a depth-first walk
+ * through the value. `key` names a property of the current object at `depth`.
  * - With an `index`, the step sets the property to the attachment with that index.
  * - Without an `index`, the step descends into the property.
  */
 type Step = readonly [depth: number, key: Key, index?: number];
 
 /**
- * The binary parts of a value, and their positions in it. A client can refer to one attachment thousands of
- * times. If each reference repeated the attachment or its full path, a 1 MB packet could grow to gigabytes.
+ * The binary parts of a value, and their positions in the value. Each part is stored once, and positions
+ * share their path prefixes. Otherwise, a 1 MB packet with thousands of references to one part could grow to
+ * gigabytes.
  */
 interface Attachments {
   readonly indexes: Map<Binary, number>;
@@ -29,7 +30,7 @@ interface Attachments {
 export function encodeValue(value: unknown): Bytes {
   const attachments: Attachments = { indexes: new Map(), steps: [] };
   const detached = hasBytes(value) ? detach(value, 0, "value", attachments) : value;
-  // `steps` contains property names, which CBOR could alter, so it is encoded as JSON. An altered name could
+  // Encodes `steps` as JSON, because CBOR could alter the property names in `steps`. An altered name could
   // make `decodeValue()` write to the wrong object, such as `Object.prototype`.
   const json = JSON.stringify({ value: detached, steps: attachments.steps });
   return encodeCbor([json, [...attachments.indexes.keys()].map(bytesOf)]);
@@ -38,7 +39,8 @@ export function encodeValue(value: unknown): Bytes {
 /** Reverses `encodeValue()`. Binary values are returned as Buffers, as in Socket.IO. */
 export function decodeValue(encoded: Uint8Array): unknown {
   const [json, attachments] = decodeCbor(encoded) as [string, Uint8Array[]];
-  // Copies the bytes. A view would keep its whole batch in memory, and all servers of this node would share it.
+  // Copy the bytes. A view would keep the whole batch of messages in memory. Also, each Socket.IO server on
+  // this node needs its own copy.
   const buffers = attachments.map((bytes) => Buffer.from(bytes));
   const root = JSON.parse(json) as { value?: unknown; steps: Step[] };
   const parents: unknown[] = [root];
@@ -74,8 +76,7 @@ function detach(value: unknown, depth: number, key: Key, attachments: Attachment
   const copy = Array.isArray(plain)
     ? plain.map((each, index) => detachAt(index, each))
     : Object.fromEntries(Object.entries(plain).map(([inner, each]) => [inner, detachAt(inner, each)]));
-  // If the object contains no binary value, `decodeValue()` need not visit it, so the `Step` that was pushed
-  // above is removed.
+  // Removes this object's `Step` if the object contains no binary value for `decodeValue()` to restore.
   if (steps.length === stepCount) steps.pop();
   return copy;
 }

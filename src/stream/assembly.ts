@@ -1,8 +1,8 @@
 import { type Bytes, fromUtf8, joinBytes } from "../lib/bytes.ts";
 
 /**
- * Chunks with fewer bytes than this are copied into shared blocks, because each separate array has a large
- * memory overhead.
+ * Chunks shorter than this many bytes are copied together into larger blocks, because many small arrays would
+ * waste memory.
  */
 const KEPT_BYTES_MIN = 4_096;
 const BLOCK_BYTES = 65_536;

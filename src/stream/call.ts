@@ -98,7 +98,8 @@ export class StreamCall implements LegHost {
   }
 
   /**
-   * The reason to cancel the source with. Undefined unless the stream ended before the source was exhausted.
+   * The error to pass to the source when cancelling it. Set only if the stream ended before the source was
+   * fully read.
    */
   get cancelled(): { readonly error: unknown } | undefined {
     return this.#cancelled;
@@ -192,9 +193,8 @@ export class StreamCall implements LegHost {
   // --- The end ---
 
   /**
-   * Ends the stream for all connections that have no outcome yet. Their results report `outcome` and
-   * `reason`. Clients of a framed stream are sent the code and reason in `abortion`. The source is cancelled
-   * with `error`.
+   * Ends the stream with `outcome` and `reason` for all connections that have no result yet. Cancels the
+   * source with `error`. Sends `abortion` to the clients whose delivery mode is `framed`.
    */
   giveUp(
     outcome: Outcome & ErrorCode,
@@ -249,7 +249,7 @@ export class StreamCall implements LegHost {
     const tried = new Map<string, Route>();
     while (unplaced.size > 0 && !this.#isOver) {
       const routes = await this.#findRoutes([...unplaced]);
-      // During the lookup, the call may have ended or the deadline for opening may have passed.
+      // During the lookup, the call may have ended, or opening the stream may have timed out.
       if (this.#isOver || unplaced.size === 0) break;
       for (const id of unplaced) {
         const [route, before] = [routes.get(id), tried.get(id)];

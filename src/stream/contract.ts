@@ -54,9 +54,11 @@ export interface StreamResult {
   /** `acknowledged` means that the SDK has verified the length and the checksum of the whole stream. */
   readonly outcome: Outcome;
   /**
-   * How many bytes have arrived. If the caller has given up or the client's node was lost, the exact number
-   * is unknown, and `bytes` comes from that node's last progress report. With `delivery: "message"`, a
-   * progress report counts bytes that the node has only buffered, so the client may have received nothing.
+   * How many bytes have arrived.
+   *
+   * If the caller gives up or the client's node is lost, this is the last count that the client's node
+   * reported. With `delivery: "message"`, that count includes bytes buffered on the node, so the client may
+   * have received nothing.
    */
   readonly bytes: number;
   readonly chunks: number;
@@ -139,8 +141,8 @@ export const CHUNK_BYTES_MAX = 1_048_576;
 /** The smallest `chunkSize` for text: the length of the longest UTF-8 character. */
 export const TEXT_CHUNK_BYTES_MIN = 4;
 /**
- * In the window, each chunk counts as its length plus this many bytes. This overhead also limits the number
- * of tiny chunks in flight.
+ * Flow control adds this many bytes to the length of each chunk, which limits the number of tiny chunks in
+ * flight.
  */
 export const CHUNK_OVERHEAD_BYTES = 64;
 /** The maximum `totalBytes`. The SDK protocol stores it in a 48-bit field. */
@@ -155,7 +157,10 @@ export const STREAM_TARGETS_MAX = 65_536;
 /** Longer reasons are truncated to this many bytes before they are sent. */
 export const REASON_BYTES_MAX = 1_024;
 
-/** Returns the window space that the chunks occupy, in bytes, including the per-chunk overhead. */
+/**
+ * Returns how many bytes of the flow control window the chunks use: their data plus a fixed overhead per
+ * chunk.
+ */
 export function weightOf(bytes: number, chunks: number): number {
   return bytes + chunks * CHUNK_OVERHEAD_BYTES;
 }

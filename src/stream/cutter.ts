@@ -6,9 +6,9 @@ import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contra
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
 const FILL_MS = 10;
 /**
- * The maximum delay, in milliseconds, of the timer that sends a partial chunk. If the timer fires while the
- * previous chunk is unread, it restarts with twice the delay. When it fires after this maximum delay, it
- * sends the chunk regardless.
+ * The longest backoff delay for flushing a partial chunk, in milliseconds. While the previous chunk is
+ * unread, the flush is postponed with exponential backoff. After the longest delay, the partial chunk is
+ * flushed anyway.
  */
 const WAIT_MS_MAX = 640;
 
@@ -20,7 +20,7 @@ export type StreamData = Uint8Array | string;
 export interface ChunkerOptions {
   /** Whether the data are UTF-8 text. If so, no chunk ends inside a character. Default: false. */
   readonly text?: boolean;
-  /** The clock that measures how long a short chunk waits. Default: the runtime's clock. */
+  /** The clock for the timer that flushes partial chunks. Default: the runtime's clock. */
   readonly clock?: Pick<Clock, "timer">;
 }
 

@@ -16,9 +16,10 @@
  * owner's numeric id for a connection, and a target is an index in the list of handles. The caller numbers
  * its streams, and uses each number once in a session.
  *
- * Credit contains totals: how much the clients have consumed since the stream began, and how much more than
- * that may be in flight (`window`). In the window, a chunk counts CHUNK_OVERHEAD_BYTES more than its bytes. A
- * `data` frame has the same header as in `client_protocol.ts`, so the owner can pass it to SDK clients
+ * In a credit, `bytes` and `chunks` say how much the clients have consumed since the stream began. `window`
+ * is how many bytes may be in flight. Each chunk takes up its length plus CHUNK_OVERHEAD_BYTES of the window.
+ *
+ * A `data` frame has the same header as in `client_protocol.ts`, so the owner can pass it to SDK clients
  * without a copy.
  */
 import { DATA_HEADER_BYTES } from "../client_protocol.ts";
@@ -52,7 +53,7 @@ export interface Opening {
   readonly stallTimeoutMs: number;
   /** The JSON value that the application has attached to the stream. */
   readonly metadata: unknown;
-  /** The owner's numeric ids for the target connections. */
+  /** The numeric ids that the receiving node has assigned to the target connections. */
   readonly handles: readonly number[];
 }
 
@@ -70,7 +71,9 @@ export interface Abortion {
   readonly reason: string;
 }
 
-/** How much data the slowest client has consumed, and how much more may be in flight. */
+/**
+ * A flow control update: how much data the slowest client has consumed, and how much more may be in flight.
+ */
 export interface Credit {
   readonly stream: number;
   readonly windowBytes: number;

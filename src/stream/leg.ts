@@ -16,7 +16,7 @@ export interface OwnerNode {
   data(leg: Leg, payload: Bytes): boolean;
   end(leg: Leg, ending: Ending): boolean;
   abort(leg: Leg, abortion: Abortion): boolean;
-  /** Unregisters a leg that has ended. */
+  /** Unregisters `leg` after it has ended. */
   close(leg: Leg): void;
 }
 
@@ -28,7 +28,7 @@ export interface LegHost {
   settled(connectionId: string, result: Omit<Settlement, "stream" | "target">): void;
 }
 
-/** One of a leg's target connections. */
+/** A connection to which a `Leg` sends the stream. */
 export interface LegTarget {
   readonly connectionId: string;
   /** The connection's numeric id on the node that owns it. */
@@ -183,7 +183,8 @@ export class Leg {
       const { connectionId } = this.targets[target] as LegTarget;
       this.#host.settled(connectionId, { outcome, bytes, chunks, reason });
     }
-    // If the lane has refused the `abort` frame, `writable()` sends the frame later and then closes the leg.
+    // If the lane was full, the `abort` frame is still queued. `writable()` will send it and then close this
+    // leg.
     if (this.#refused.length === 0) this.#node.close(this);
   }
 

@@ -14,7 +14,7 @@ export class LocalStreams {
   readonly options: StreamsOptions;
   readonly clock: Clock;
   readonly stallWatch: StallWatch;
-  /** The memory that all these streams share. */
+  /** The memory budget shared by all streams to this node's connections. */
   readonly memory: ClientMemory;
   readonly #directory: Pick<Directory, "outbox">;
   readonly #outlets = new Map<Outbox, Outlet>();
@@ -34,7 +34,7 @@ export class LocalStreams {
     this.memory = memory;
   }
 
-  /** The number of connections for which `isBusy()` is true. */
+  /** The number of connections that have an open stream or unsent stream data. */
   get size(): number {
     return this.#outlets.size;
   }
@@ -78,7 +78,7 @@ export class LocalStreams {
     if (!("stream" in said)) {
       throw new FlotillaError(
         "malformed",
-        `cannot read a client's frame about a stream: the frame is a ${said.kind}`,
+        `cannot read a client's frame: expected a stream frame, not ${said.kind}`,
       );
     }
     const stream = this.#outlets.get(outbox)?.framed.get(said.stream);

@@ -16,8 +16,8 @@ export interface Item {
   readonly data: string | Bytes;
   readonly bytes: number;
   /**
-   * Whether this is an application message rather than a protocol frame. SDK clients get messages in an
-   * envelope.
+   * True for an application message, false for a protocol frame. Application messages to SDK clients are
+   * wrapped in an envelope.
    */
   readonly message: boolean;
   readonly done: (outcome: SendOutcome) => void;
@@ -52,7 +52,7 @@ export class Outlet {
   readonly budget: ByteBudget;
   /** The open stream with `delivery: "chunks"`, if any. A connection can only have one at a time. */
   chunks: object | undefined = undefined;
-  /** The framed streams, keyed by the stream number that the SDK client sees. */
+  /** The streams with `delivery: "framed"`, keyed by the stream number that the SDK client sees. */
   readonly framed: Map<number, ClientStream> = new Map();
   /** The non-empty queues, in round-robin order. */
   readonly #ring = new Deque<Feed>();

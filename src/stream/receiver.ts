@@ -170,8 +170,8 @@ export class Receiver implements TargetHost {
    * Ends the stream early. Called when the sending node gives up, or when the session with that node ends.
    */
   abort(abortion: Abortion): void {
-    // Send the pending credit before aborting. If the sender is on this node, it copies the byte count of the
-    // last credit into the stream's result.
+    // Sends the pending credit first. A sender on this node reads from the last credit how many bytes were
+    // consumed, and reports that number in the stream's result.
     if (this.#creditTimer !== undefined) this.#credit();
     for (const target of this.#targets) if (!target.ended) target.abort(abortion);
   }
@@ -346,7 +346,7 @@ export class Receiver implements TargetHost {
   #credit(): void {
     const slowest = this.#slowest();
     if (slowest === undefined) return;
-    // If the caller has used more than half of the window, a larger window may make the stream faster.
+    // If the sending node has used more than half of the window, a larger window may make the stream faster.
     const inFlight = weightOf(this.#bytes - this.#creditedBytes, this.#chunks - this.#creditedChunks);
     if (inFlight * 2 > this.#windowBytes) this.#grow();
     this.#creditedBytes = slowest.bytes;

@@ -48,8 +48,8 @@ export function openSource(source: StreamSource): OpenedSource {
     // Bun reports a size of Infinity for files without a length, such as its standard input.
     return { readable: source.stream(), totalBytes: source.size === Infinity ? undefined : source.size };
   }
-  // Does not use `instanceof`, because servers and libraries have their own classes for requests and
-  // responses.
+  // Detects a Request or Response without `instanceof`, because servers and libraries have their own versions
+  // of these classes.
   if ("bodyUsed" in source) {
     if (source.bodyUsed) throw invalid("the body of the source was read already");
     return { readable: source.body === null ? from([]) : unlocked(source.body) };

@@ -6,7 +6,7 @@ import { type Deadline, Deadlines } from "../lib/deadlines.ts";
  */
 const CHECKS = 4;
 
-/** Something that must make progress. */
+/** An activity that is checked for stalls, such as a stream. */
 export interface Watched {
   /** `stalled()` is called after this many milliseconds without progress. */
   readonly limitMs: number;
@@ -43,7 +43,7 @@ export class StallWatch {
     this.#deadlines = new Deadlines(clock, (entry) => this.#check(entry));
   }
 
-  /** How many watches there are. */
+  /** The number of sources and clients that are being watched. */
   get size(): number {
     return this.#deadlines.size;
   }

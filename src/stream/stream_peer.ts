@@ -31,10 +31,10 @@ const SETTLEMENTS_MAX = 1_024;
 export class StreamPeer implements OwnerNode, Upstream {
   readonly session: Session;
   readonly #local: LocalStreams;
-  /** This node's streams to the peer's connections, by number. */
+  /** The streams that this node sends to the peer's connections, keyed by stream number. */
   readonly #legs = new Map<number, Leg>();
   #nextNumber = 0;
-  /** The legs that wait because the lane is full. The one that has waited longest comes first. */
+  /** The outgoing streams that are waiting for room in the lane, in the order in which they began to wait. */
   readonly #waiting = new Set<Leg>();
   /** The peer's streams to this node's connections, keyed by the stream number that the peer assigned. */
   readonly #receivers = new Map<number, Receiver>();

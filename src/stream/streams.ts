@@ -29,8 +29,8 @@ import { StreamPeer } from "./stream_peer.ts";
 export interface StreamsContext {
   readonly links: Pick<Links, "register" | "nodeId">;
   /**
-   * Must be registered with `links` before `ClusterStreams` is created, so that the directory handles a lost
-   * session first.
+   * The connection directory. Register it with `links` before creating `ClusterStreams`, so that the
+   * directory learns of a lost session before the streams do.
    */
   readonly directory: Pick<Directory, "isStarted" | "lookup" | "resolve" | "outbox">;
   /** The memory budget shared by all streams to this node's clients. */
@@ -42,7 +42,7 @@ export interface StreamsContext {
 
 /** Counters for a node's in-flight streams. All are 0 when the node is idle. */
 export interface StreamsInFlight {
-  /** The number of calls on this node that have not ended. */
+  /** How many of the application's calls to send a stream are in progress on this node. */
   readonly calls: number;
   /**
    * The number of streams in flight. Counts the streams between this node and its peers, and the streams that
@@ -155,8 +155,8 @@ export class ClusterStreams implements LinkService {
   ): Promise<Map<string, StreamResult>> {
     const { readable, ...known } = openSource(source);
     const call = this.#call(connectionIds, options, known);
-    // Locks the source while the stream opens, so that a second call with the same source fails at once. The
-    // source is piped later, because a pipe begins to read immediately.
+    // Locks the source while the stream opens, so that a second call with the same source fails at once.
+    // Piping would also lock the source, but would start reading before the stream is open.
     const lock = readable.getReader();
     await call.open();
     lock.releaseLock();

@@ -9,12 +9,15 @@ import type { Abortion, Ending } from "./frames.ts";
 import { Feed, type Outlet } from "./outlet.ts";
 import type { Watch, Watched } from "./stall_watch.ts";
 
-/** One chunk of a stream in three forms. The stream's `delivery` option decides which form is used. */
+/**
+ * One chunk of a stream, available as raw bytes, as a message and as a frame. The stream's `delivery` option
+ * decides which one is used.
+ */
 export interface Chunk {
   readonly payload: Bytes;
   /** The chunk as an application message: a string for text streams, otherwise bytes. */
   readonly message: string | Bytes;
-  /** Returns the chunk as a `data` frame for SDK clients. Creates it once for all of them. */
+  /** Returns the chunk as a `data` frame for SDK clients. The frame is encoded only once. */
   readonly framed: () => Bytes;
 }
 
@@ -77,7 +80,7 @@ export abstract class Target implements Watched, Consumer {
     return this.#ended;
   }
 
-  /** The delivered bytes and chunks, as reported in the call's result. */
+  /** How many bytes and chunks were delivered. The stream's result reports these counts. */
   get arrived(): { readonly bytes: number; readonly chunks: number } {
     return this;
   }
@@ -177,7 +180,7 @@ export class ChunksTarget extends Target {
 
 /**
  * Implements `delivery: "message"`: sends the whole stream as one message. The `Receiver` assembles the
- * message, and all its `MessageTarget`s share that copy.
+ * message once for all targets.
  */
 export class MessageTarget extends Target {
   #delivered = false;
@@ -288,7 +291,7 @@ export class FramedTarget extends Target {
     if (this.ending === undefined) {
       throw new FlotillaError(
         "malformed",
-        `cannot read a client's frame: it confirms stream ${this.#stream}, whose end was not sent yet`,
+        `cannot read a client's frame: the client confirmed stream ${this.#stream} before its end was sent`,
       );
     }
     this.bytes = this.ending.bytes;
@@ -304,8 +307,8 @@ export class FramedTarget extends Target {
   }
 
   #tellMemory(): void {
-    // Counts the `end` frame as one unread byte, so that a client that never confirms the end counts as slow
-    // and its memory can be reclaimed.
+    // Adds one unread byte for the `end` frame. A client that never confirms this frame then looks like a
+    // slow consumer, so the node can reclaim the stream's memory.
     const isEnding = this.ending !== undefined;
     this.memory.progressed(this, this.bytes, this.sentBytes + Number(isEnding));
   }

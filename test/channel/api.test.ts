@@ -64,7 +64,7 @@ describe("the HTTP API", () => {
     expect(sinks["bob"]?.received.at(-1)).toBe("for bob");
   });
 
-  test("the HTTP API answers 400 to an invalid name of a channel or user, and 413 if the info about a member is too long", async () => {
+  test("the HTTP API refuses invalid channel names, user ids and member info", async () => {
     expect(await ask(`POST channels/${"x".repeat(256)}`, "x")).toMatchObject({ status: 400 });
     expect(await ask(`POST users/${"x".repeat(300)}`, "x")).toMatchObject({ status: 400 });
     expect(await ask("PUT channels/x/members/ann", "[1]")).toMatchObject({ status: 400 });

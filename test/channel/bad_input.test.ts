@@ -109,7 +109,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client that joins and leaves a channel 10,000 times a second does not get a slow member disconnected", async () => {
+  test("a slow member stays connected while another client joins and leaves the channel 10,000 times a second", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
@@ -128,7 +128,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node answers only one of a client's members() calls per turn of the event loop, and stops when the client disconnects", async () => {
+  test("a node answers one members() call per event loop turn for as long as the client is connected", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

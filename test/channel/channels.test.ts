@@ -153,7 +153,7 @@ describe("channels", () => {
     }
   });
 
-  test("even empty publications take up room in the queue where publications wait for free memory", async () => {
+  test("even empty publications count towards the size limit of the publication queue", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a } = it;
     const room = a.cluster.channel("news");
@@ -180,7 +180,7 @@ describe("channels", () => {
     expect((alice.received[1] as Bytes).buffer.byteLength).toBeLessThan(1_000);
   });
 
-  test("publish() counts a node as `unknown` if the node cannot reserve memory for some subscribers by the deadline", async () => {
+  test("publish() counts a node as `unknown` if the node is still waiting for memory at the deadline", async () => {
     await using it = await world({ clientBytesMax: 262_144 });
     const { sim, a } = it;
     const room = a.cluster.channel("news");
@@ -404,7 +404,7 @@ describe("members", () => {
     },
   );
 
-  test("without presence, 300 concurrent calls of members() each list all members of another node", async () => {
+  test("300 concurrent members() calls all return the complete list of a channel without presence", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
@@ -430,7 +430,7 @@ describe("members", () => {
     expect(answered.indexOf("room:small")).toBeLessThan(20);
   });
 
-  test("members() lists a connection that was added while an earlier call was in flight", async () => {
+  test("members() includes a newly added connection even while an older members() call is in flight", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     for (const name of ["alice", "ann"]) a.connect(name);
@@ -460,8 +460,8 @@ describe("members", () => {
     const first = Promise.all(rooms.map(count));
     const second = count("news-149");
     expect([...new Set(await sim.settle(first))]).toEqual([100, "backpressure"]);
-    // The call behind `second` waited for an earlier query about the same channel. The failure of that query
-    // must not make `second` fail too.
+    // `second` was queued behind another members() call for the same channel. That call failed, but `second`
+    // must succeed.
     expect(await sim.settle(second)).toBe(100);
   });
 
@@ -492,7 +492,7 @@ describe("members", () => {
     expect(await sim.settle(codes)).toEqual(["not-running", "not-running"]);
   });
 
-  test("members() returns exactly the current members while many join and leave", async () => {
+  test("members() is up to date after every add() and remove()", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
     const names = Array.from({ length: 20 }, (_, index) => `client-${index + 10}`);
@@ -536,7 +536,7 @@ describe("members", () => {
     expect(events).toEqual(["join ann", "leave ann"]);
   });
 
-  test("during leaveDelayMs, members() lists a disconnected user with the connection that left the channel last", async () => {
+  test("members() lists a disconnected user's last connection until leaveDelayMs has passed", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -568,7 +568,7 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
-  test("if a user loses one connection in a node failure and another later, leaveDelayMs counts from the later loss", async () => {
+  test("leaveDelayMs counts from the loss of a user's last connection, even if a node failure ended an earlier one", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
     const left: unknown[] = [];
@@ -650,7 +650,7 @@ describe("members", () => {
     expect(joined).toEqual(["ann", "dan"]);
   });
 
-  test("a client that is removed by a `join` listener receives no further `join` events", async () => {
+  test("a client receives no more presence events after a `join` listener has removed it from the channel", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -668,7 +668,7 @@ describe("members", () => {
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
   });
 
-  test("a node stops tracking a channel's presence if a `join` listener unregisters the only client that watches the channel", async () => {
+  test("a node stops tracking presence when a channel's last watcher is unregistered from within a `join` listener", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
     const room = a.cluster.channel("room:1");
@@ -749,7 +749,7 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
-  test("after a node's crash and quick restart, leaveDelayMs counts from the crash only for connections lost in the crash", async () => {
+  test("leaveDelayMs counts from the time each connection was lost, even if its node crashes and quickly restarts", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
     const left: string[] = [];
@@ -815,7 +815,8 @@ describe("members", () => {
     await sim.clock.runUntil(() => sent() > 0);
     expect(sent()).toBeLessThan(15_000);
 
-    // A member list does not overtake earlier events, and a client gets no events after it has unsubscribed.
+    // Checks that `asker` gets all earlier events before its member list, and that `quitter` gets no events
+    // after it unsubscribes.
     const [asker, quitter] = sinks.splice(-2) as [FakeSink, FakeSink];
     await channels.membersJson("room:1", asker, () => {});
     expect(asker.received.length).toBe(200);
@@ -869,7 +870,7 @@ describe("users", () => {
   });
 });
 
-test("a connection that is registered again with another userId belongs only to that user", async () => {
+test("registering a connection again with a new userId moves it from the old user to the new one", async () => {
   await using it = await world(ROOMS);
   const { sim, a, b } = it;
   const events: string[] = [];
@@ -926,7 +927,7 @@ test.each(["a `leave` listener", "a socket that is sent `leave`"])(
   },
 );
 
-test("a user keeps no connection that a `connectionclose` listener unregisters while it gets a new socket", async () => {
+test("a user has no connection left if a `connectionclose` listener unregisters the connection during a reconnect", async () => {
   await using it = await world();
   const { sim, a } = it;
   a.cluster.on("connectionclose", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
@@ -935,7 +936,7 @@ test("a user keeps no connection that a `connectionclose` listener unregisters w
   expect(await sim.settle(a.cluster.user("ann").connections())).toEqual([]);
 });
 
-test("a `join` listener is not called after it was removed, even for an earlier event", async () => {
+test("a `join` listener is not called if another listener removes it during the same event", async () => {
   await using it = await world(ROOMS);
   const { sim, a } = it;
   const room = a.cluster.channel("room:1");
@@ -987,7 +988,7 @@ describe("a node that does not answer", () => {
     expect(bob.received).toEqual(["hi"]);
   });
 
-  test("add() succeeds once an unresponsive node is declared down, even if that takes longer than deliveryTimeoutMs", async () => {
+  test("channel.add() waits beyond deliveryTimeoutMs until an unresponsive node is declared down, and then succeeds", async () => {
     await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
@@ -1058,7 +1059,7 @@ describe("a node that does not answer", () => {
     expect(heard).toBeLessThan(50);
   });
 
-  test("if a node starts during a partition, SDK clients are later warned of missed publications; a normal start causes no warning", async () => {
+  test("a new node causes a warning about missed publications only if it starts during a partition", async () => {
     await using it = await world();
     const { sim, a } = it;
     const alice = a.connectSdk("alice");
@@ -1078,7 +1079,7 @@ describe("a node that does not answer", () => {
     expect(kinds()).toEqual([[KIND.missed], [KIND.missed]]);
   });
 
-  test("a node's restart triggers a warning of missed publications for SDK clients only if the node was unreachable before the restart", async () => {
+  test("when a node restarts, SDK clients are warned of missed publications only if that node had been unreachable", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const alice = a.connectSdk("alice");
@@ -1144,7 +1145,7 @@ describe("a client that moves to another node with the same connectionId", () =>
     return { ...it, events };
   }
 
-  test("a moving client causes no `leave` or `join` if add() on the new node races with remove() on the old node", async () => {
+  test("no `leave` or `join` is emitted when add() on a client's new node races with remove() on its old node", async () => {
     await using it = await moving();
     const { sim, a, b, events } = it;
     const joined = b.cluster.channel("room:1").add("alice");

@@ -95,7 +95,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   }, PATIENCE_MS);
 
   test(
-    "the server refuses a name that somebody else is using, and a cookie with a wrong signature",
+    "a visitor cannot impersonate a user by entering the same name or forging a cookie",
     async () => {
       const { page } = await browser.open(urls[1] as string);
       await page.getByPlaceholder("Your name").fill("ann");

@@ -1,4 +1,4 @@
-/** Clients in channels: over real sockets, on two nodes, with the SDK and without it. */
+/** Tests channels with SDK clients and plain clients, over real sockets on two nodes. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import {
   type ChannelAccess,
@@ -152,7 +152,7 @@ describe("SDK clients in channels", () => {
     expect(await members).toBe("resolved");
   });
 
-  test("authorize is asked about each of a client's channel actions, unless it has already allowed that action", async () => {
+  test("a node caches the channel actions that authorize has allowed, and calls authorize for all others", async () => {
     const ann = await sdk(a, "user=ann");
     accesses.length = 0;
     decide = ({ name }) => name === "open";
@@ -170,7 +170,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client that is removed from a channel loses the rights that authorize granted for that channel", async () => {
+  test("removing a client from a channel clears the client's cached permissions for that channel", async () => {
     const ann = await sdk(a, "user=ann");
     const room = ann.channel("news");
     const removed: string[] = [];
@@ -204,7 +204,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client ends up unsubscribed if a server calls remove() while the client's subscribe() is in flight", async () => {
+  test("channel.remove() on the server cancels a client's pending subscribe()", async () => {
     const ann = await sdk(a, "user=ann");
     const room = a.cluster.channel("crossing");
     await room.add(ann.connectionId);
@@ -215,7 +215,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a client that has just connected handles a removal from a channel before a later reply to subscribe()", async () => {
+  test("a newly connected client handles a channel removal and a subscribe() reply in the order of their arrival", async () => {
     decide = () => true;
     // The client holds back its first events until this clock advances.
     const clock = new SimClock();
@@ -263,7 +263,7 @@ describe("SDK clients in channels", () => {
       userId: "eve",
       info: "from the server",
     }]);
-    // `authorize` refuses every channel, but room:2 is in the `channels` of eve's identity.
+    // `authorize` refuses every channel, but eve may subscribe to room:2 because her identity lists it.
     await eve.channel("room:2").subscribe();
     expect(await codeOf(eve.channel("room:3").subscribe())).toBe("unauthorized");
     expect(await b.cluster.channel("room:2").members()).toMatchObject([{ info: "from the server" }]);

@@ -1,12 +1,12 @@
 /**
  * Checks the guarantees of channels in a simulated cluster, with partitions, broken paths, crashes, and
  * members that come and go:
- * - A publication reaches every subscriber that stays connected. There are two exceptions: `publish` reports
- *   that a node did not answer (`unknown`), or the publisher's node and the subscriber's node did not both
- *   see each other as up.
+ * - A publication reaches every subscriber that stays connected, provided that the publisher's node and the
+ *   subscriber's node see each other as up. This is not checked if `publish` reports that a node did not
+ *   answer (`unknown`).
  * - No subscriber gets a publication twice. The publications of one node arrive in order.
- * - `publish` never reports a higher number of `connections` than the number that got the message.
- * - When the network is whole again, all nodes know the same channels and members.
+ * - `publish` never reports more `connections` than got the message.
+ * - When the network has healed, all nodes know the same channels and members.
  */
 import { expect, test } from "bun:test";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";

@@ -61,7 +61,7 @@ async function world(
   };
 }
 
-/** Makes the credentials of `alice` expire in one second. `authenticate` is called when she renews them. */
+/** Makes the credentials of the client `alice` expire in one second. Each renewal calls `authenticate`. */
 function expiryOf({ node, sink, channels }: World, authenticate: () => Identity | Promise<Identity>): Expiry {
   const { serving } = node.cluster;
   return new Expiry(NO_EVENTS, Object.assign(sink, { terminate: () => {} }), {
@@ -75,7 +75,7 @@ function expiryOf({ node, sink, channels }: World, authenticate: () => Identity 
 }
 
 describe("a client", () => {
-  test("authorize gets the userId of an identity whose class has a getter for it", async () => {
+  test("authorize can read identity.userId even if userId is a getter", async () => {
     class Login {
       readonly #name = "eve";
       get userId(): string {
@@ -119,7 +119,7 @@ describe("a client", () => {
     expect(await it.members("news")).toEqual([]);
   });
 
-  // After a reconnect, the SDK resubscribes and sends its queued publications without waiting for the reply.
+  // After a reconnect, the SDK sends its queued publications before its subscribe requests are answered.
   test.each<[string, boolean, string[]]>([
     ["a client receives its own publications if it sends them right after a subscribe request", true, [
       "1",
@@ -161,7 +161,7 @@ describe("a client", () => {
     expect(await second).toBe("unauthorized");
   });
 
-  test("a client loses its subscription if it asks for presence without having that right", async () => {
+  test("a client loses its subscription if it requests presence events without permission", async () => {
     await using it = await world(({ action }) => action === "subscribe");
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1" }));
     expect(await codeOf(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }))).toBe(
@@ -246,7 +246,7 @@ describe("new credentials", () => {
     expect([await it.members("news"), next.closedWith]).toEqual([["alice"], undefined]);
   });
 
-  test("new credentials subscribe the client to the channels that they list, and unsubscribe it from those they no longer list", async () => {
+  test("a renewal updates a client's subscriptions to match the channels listed in the new credentials", async () => {
     await using it = await world(() => false, { channels: { old: {}, both: {} } });
     for (const name of ["old", "both"]) await it.sim.settle(it.channels.subscribe(name));
     await it.sim.settle(it.channels.renewed({ channels: { both: {}, new: { info: 1 } } }));
@@ -257,7 +257,7 @@ describe("new credentials", () => {
     ]);
   });
 
-  test("a client loses a forbidden subscription without waiting for authorize to check its other channels", async () => {
+  test("when a client renews its credentials, authorize checks the client's channels concurrently", async () => {
     await using it = await world(({ identity, name }) =>
       identity.tags === undefined || sleep(it.node.clock, 1_000).then(() => name !== "secret")
     );
@@ -305,7 +305,7 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
-  test("a client cannot keep a forbidden subscription by always renewing its credentials before authorize() has answered", async () => {
+  test("a client loses a forbidden subscription even if it renews its credentials faster than authorize() answers", async () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
@@ -341,7 +341,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("if a signed-in client renews with anonymous credentials, it is still disconnected when its old credentials expire", async () => {
+  test("a signed-in client cannot extend its session by renewing with anonymous credentials", async () => {
     await using it = await world(() => true);
     const expiry = expiryOf(it, () => ({}));
     await it.sim.clock.advance(600);
@@ -378,7 +378,7 @@ describe("new credentials", () => {
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
   });
 
-  test("a late refusal from authorize for an ended subscription does not end a newer subscription made by add()", async () => {
+  test("a late refusal from authorize is ignored if the client has since unsubscribed and been added again with add()", async () => {
     const late = Promise.withResolvers<boolean>();
     const answers = [true];
     await using it = await world(() => answers.shift() ?? late.promise);
@@ -412,7 +412,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("if a client renews its credentials while authorize is pending, a refusal of the old credentials does not fail the subscription", async () => {
+  test("a subscription succeeds if authorize refuses credentials that the client has since replaced with valid ones", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
     await using it = await world(() => answers.shift() ?? Promise.resolve(true));
@@ -425,7 +425,7 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
-  test("a client is removed from a channel if its renewed credentials no longer list the channel and authorize refuses the `presence` action", async () => {
+  test("a client is removed from a channel if it loses the presence right by renewing its credentials", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
@@ -435,7 +435,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("losing the presence right removes a client from the channel, even after a second subscribe() without presence", async () => {
+  test("a client cannot evade the recheck of its presence permission by subscribing again without presence", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.channels.subscribe("room:1", true));
@@ -445,7 +445,7 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
-  test("authorize can revoke a subscription while the client is repeatedly being removed from a different channel", async () => {
+  test("repeated removals from one channel do not stop `authorize` from revoking a subscription to another channel", async () => {
     const answers = [true];
     await using it = await world(() => answers.shift() ?? sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));

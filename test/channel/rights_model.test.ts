@@ -42,10 +42,7 @@ interface Connection {
   /** The newest credentials that `authenticate` has accepted. */
   token: Token;
   renewedAt?: number;
-  /**
-   * The channels in `token.channels`, except those from which the application has since removed the
-   * connection with `remove()`.
-   */
+  /** The channels in `token.channels`. A call of `remove()` deletes its channel from this record. */
   listed: Record<string, { readonly info?: unknown }>;
   /**
    * For each channel, why the connection may be subscribed: the client asked, its token listed the channel,
@@ -80,8 +77,8 @@ class World {
   #disconnect = (): void => {};
   #pendingCalls = 0;
   /**
-   * The time at which renewals stop: credentials issued from then on never expire. Renewals must stop because
-   * each one rechecks the subscriptions, and could remove a wrong subscription before the test detects it.
+   * Credentials issued after this time never expire, so renewals stop. Endless renewals could hide a bug by
+   * removing a wrong subscription before the test sees it.
    */
   readonly #lastRenewalAt: number;
   #mayFail = false;
@@ -242,7 +239,7 @@ class World {
     );
   }
 
-  /** Connects a socket of the SDK to the node, and records what the node receives. */
+  /** Connects an SDK client's socket to the node, and records what the node receives. */
   async #accept(socket: FakeSocket): Promise<void> {
     const admission = await this.#identify(new Request(socket.url.replace("ws", "http")));
     if (!admission.admitted || socket.readyState !== 0) return socket.lose(1006);
@@ -327,7 +324,7 @@ function note(connection: Connection | undefined, name: string, reason: "asked" 
 }
 
 test(
-  "after a random sequence of actions, the node's subscriptions match the latest credentials and the SDK's state",
+  "a client's subscriptions stay consistent with its credentials under random actions",
   async () => {
     const first = firstSeed(1);
     const rounds = scale(150, 10_000);

@@ -1,4 +1,4 @@
-/** The bundle of the client for browsers. */
+/** Tests the client's browser bundle. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

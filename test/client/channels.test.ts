@@ -68,7 +68,7 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
-  test("subscribe() does not time out before the node can report that authorize() has exceeded its 10-second limit", async () => {
+  test("subscribe() waits longer than the node's 10-second timeout for authorize()", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     const client = await node.connect({ clock });
@@ -133,7 +133,7 @@ test("adding a `join` listener to a subscribed channel does not emit `subscribed
   client.close();
 });
 
-test("a failed subscribe() sends an unsubscribe request to undo a second subscribe request that is in flight", async () => {
+test("a client unsubscribes if one of two concurrent subscribe requests for a channel fails", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
   const subscribed = codeOf(room.subscribe());
@@ -158,7 +158,7 @@ describe("repeated publications", () => {
     socket.say(concatBytes(head, utf8(`${origin}/${number}`)));
   }
 
-  test("a client drops a publication unless its sequence number is the highest so far from the publishing node", async () => {
+  test("a client drops duplicate and out-of-order publications from the same node", async () => {
     const { client, socket, messages } = await connected();
     for (const number of [5, 5, 4, 9]) broadcast(socket, 1, number);
     broadcast(socket, 2, 1);
@@ -201,7 +201,7 @@ test("a `missed` frame causes no `subscribed` event while the subscription is st
   client.close();
 });
 
-test("the result of members() reflects the joins and leaves that arrive together with the node's reply", async () => {
+test("members() applies presence events that arrive in the same turn as the member list", async () => {
   const { client, socket } = await connected();
   const member = (connectionId: string, userId: string | null): Member => (
     { connectionId, userId, info: null, nodeId: "n1", joinedAt: 0 }
@@ -219,7 +219,7 @@ test("the result of members() reflects the joins and leaves that arrive together
   client.close();
 });
 
-test("members() does not apply presence events from before a reconnect to the list received after it", async () => {
+test("members() ignores presence events from before a reconnect", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
   const client = await node.connect({ clock, reconnect: true });
@@ -235,7 +235,7 @@ test("members() does not apply presence events from before a reconnect to the li
   client.close();
 });
 
-test("a client resubscribes and unsubscribes even if it has reached its limit of pending requests", async () => {
+test("a client's limit on pending requests does not block resubscribing or unsubscribing", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
   const client = await node.connect({ clock, reconnect: true });
@@ -276,7 +276,7 @@ test("a client that has removed its `join` listener does not ask for presence af
   stop();
   node.sockets[0]?.lose(1006);
   await clock.advance(1_000);
-  // A new listener makes the client ask for presence again.
+  // Adding a `join` listener makes the client request presence events again.
   room.on("join", () => {});
   client.close();
   const requests = subscriptions(node.sockets[1]);

@@ -182,7 +182,7 @@ describe("closing", () => {
   });
 });
 
-test("a client cannot send a request or reply that is longer than its node accepts, and stays connected", async () => {
+test("a client refuses to send a request or reply above the node's size limit, and stays connected", async () => {
   const node = new FakeNode((socket) => {
     socket.open();
     socket.say(encodeHello("alice", "n1", 4));
@@ -267,7 +267,7 @@ describe("a client that has reconnected", () => {
     client.close();
   });
 
-  test("when its node shuts down, a client waits for pending replies and keeps new messages for the next connection", async () => {
+  test("a client moves off a node that is shutting down only after the pending replies have arrived", async () => {
     const node = new AnsweringNode();
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
     node.isSilent = true;
@@ -326,7 +326,7 @@ describe("when the node breaks the protocol", () => {
       const close = await client.closed;
       expect(close.code).toBe(1002);
       expect(close.reason).toContain("read a binary message");
-      // Clients cannot send the close code 1002, so the node gets 4000.
+      // The WebSocket API does not let clients send the close code 1002, so the SDK sends 4000 in its place.
       expect(socket.closedWith?.code).toBe(4000);
       expect(messages).toEqual([]);
       expect(client.openStreams).toBe(0);

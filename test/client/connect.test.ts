@@ -110,7 +110,7 @@ describe("connect", () => {
     },
   );
 
-  test("connect() rejects with `aborted` if the signal is aborted before the hello", async () => {
+  test("connect() rejects with `aborted` if the signal is aborted before the node's `hello` frame arrives", async () => {
     const node = new FakeNode((socket) => socket.open());
     const abort = new AbortController();
     const failed = node.connect({ signal: abort.signal }).catch((error) => error);
@@ -167,7 +167,7 @@ describe("query", () => {
     expect(said).toMatchObject({ code: "timeout" });
   });
 
-  test("connecting can be aborted while the callback `query` is pending, and then no socket is opened", async () => {
+  test("connect() opens no socket if it is aborted while waiting for the callback `query`", async () => {
     const node = new FakeNode();
     const abort = new AbortController();
     let answer: (query: Record<string, string>) => void = () => undefined;

@@ -1,6 +1,5 @@
 /**
- * Tests stream progress reports, and the credits that tell a node how much of a stream the client's
- * application has read.
+ * Tests the progress reports and credits of streams. A credit tells the node how much the client has read.
  */
 import { describe, expect, test } from "bun:test";
 import type { FlotillaClient, IncomingProgress, IncomingStream } from "../../src/client/contract.ts";
@@ -148,7 +147,7 @@ describe("credits", () => {
     const payloads = Array.from({ length: 16 }, () => pattern(64 * KIB));
     for (const payload of payloads) socket.data(1, payload);
     await settled();
-    // The pipe has read only one chunk of 64 KiB, and the first credit is not due until 128 KiB.
+    // The pipe has read only 64 KiB. The client sends its first credit after 128 KiB have been read.
     expect(bytesOf(socket)).toEqual([]);
     release();
     socket.end(1, ...payloads);
@@ -215,7 +214,7 @@ describe("progress", () => {
     client.close();
   });
 
-  test("an iteration over the progress of a stream ends when the stream fails or is cancelled, or if it has already ended", async () => {
+  test("watchProgress() does not hang on a failed, cancelled or finished stream", async () => {
     const { client, socket, streams } = await connected();
     for (const stream of [1, 2, 3]) socket.begin(stream);
     socket.stream(4, []);

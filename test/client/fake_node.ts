@@ -1,6 +1,6 @@
 /**
- * A node in memory. Tests pass its WebSocket constructor to `connect()` and decide what the node sends. Like
- * standard WebSockets, its sockets refuse close codes that clients cannot send.
+ * A fake in-memory node. Tests pass its WebSocket constructor to `connect()` and decide what the node sends.
+ * Like standard WebSockets, its sockets refuse close codes that clients cannot send.
  */
 import {
   decodeFromClient,

@@ -19,7 +19,7 @@ beforeEach(async () => {
 afterEach(() => client.close());
 
 for (const event of ["disconnect", "reconnecting"] as const) {
-  test(`reconnect() in a \`${event}\` listener opens exactly one connection, to the redirect URL if there is one`, async () => {
+  test(`calling reconnect() in a \`${event}\` listener opens exactly one connection`, async () => {
     client.on(event, () => client.reconnect());
     node.sockets[0]?.lose(1006);
     await clock.advance(1_000);

@@ -111,7 +111,7 @@ function clientsThatMove(): void {
     PATIENCE_MS,
   );
 
-  test("an SDK client is redirected when it connects while the node is leaving", async () => {
+  test("a node that is shutting down redirects new SDK clients", async () => {
     const [a, b, c] = await threeNodes();
     const slow = await connectTo(b, "stays");
     // The client does not read this stream, so the shutdown of node b has to wait for the stream.
@@ -134,7 +134,7 @@ function clientsThatMove(): void {
   }, PATIENCE_MS);
 
   test(
-    "an SDK client moves to another node when its node shuts down with force",
+    "an SDK client moves to another node after a forced shutdown of its node",
     async () => {
       const [a] = await threeNodes();
       const events: string[] = [];
@@ -166,7 +166,7 @@ function clientsThatMove(): void {
   }, PATIENCE_MS);
 
   test(
-    "an SDK client does not reconnect if another client takes its id or if the node closes the connection",
+    "an SDK client does not reconnect after being replaced by another client or closed by closeConnection()",
     async () => {
       const [a, b] = await threeNodes();
       const events: string[] = [];

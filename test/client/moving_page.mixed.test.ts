@@ -1,6 +1,4 @@
-/**
- * Web pages that use the SDK, in a real browser: when their node shuts down, and when the browser is offline.
- */
+/** Tests how the SDK behaves in a real browser when its node shuts down or the browser goes offline. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -46,7 +46,7 @@ async function connectTo(url: string): Promise<{ node: FakeNode; client: Flotill
 }
 
 describe("when the browser goes offline", () => {
-  test("if its node is on another machine, a client disconnects when the browser goes offline, and reconnects when the browser is online again", async () => {
+  test("a client of a remote node disconnects until the browser is online again", async () => {
     const { node, client } = await connectTo("ws://node.test/ws");
     const attempts: number[] = [];
     client.on("reconnecting", ({ attempt }) => void attempts.push(attempt));
@@ -136,7 +136,7 @@ describe("when the node sends nothing", () => {
     expect((await silentFor(59_000, answersNot, { heartbeatTimeoutMs: 60_000 })).sockets.length).toBe(1);
   });
 
-  test("a client waits longer than heartbeatTimeoutMs while it receives a long message that the node has announced", async () => {
+  test("a client extends its heartbeat timeout when the node announces a long message", async () => {
     const { sockets } = await silentFor(300_000, (socket) => {
       socket.answers = false;
       socket.say(encodeLong(16_777_216));
@@ -173,7 +173,7 @@ describe("when the node sends nothing", () => {
     expect(sockets.length).toBe(2);
   });
 
-  test("a client that is sending a long message stays connected, even if the node answers no ping", async () => {
+  test("unanswered pings do not make a client disconnect while it is sending a long message", async () => {
     const { sockets } = await silentFor(600_000, (socket) => {
       socket.answers = false;
       let left = 1_000_000;

@@ -23,7 +23,10 @@ export class RealConnection implements SocketEvents {
   readonly socket: Socket;
   readonly frames: FromClient[] = [];
   readonly closes: { code: number; reason: string }[] = [];
-  /** The largest number of bytes of a stream that were in flight at one time: sent, but not yet credited. */
+  /**
+   * The peak number of bytes in flight on one stream. Bytes are in flight until the client sends credit for
+   * them.
+   */
   aheadBytesMax = 0;
   readonly #wake = new Map<number, () => void>();
   readonly #credited = new Map<number, number>();

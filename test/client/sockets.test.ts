@@ -1,4 +1,4 @@
-/** The client with the runtime's own WebSocket, connected to a server on the same runtime. */
+/** Tests the SDK client with the runtime's built-in WebSocket against a real server. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createHash } from "node:crypto";
 import { type AddressInfo, createServer } from "node:net";
@@ -77,7 +77,7 @@ describe("a client with a real socket", () => {
     expect(node.latest.aheadBytesMax).toBeLessThan(1_048_577);
   });
 
-  test("a client that does not read a stream blocks the sender until the stream is cancelled", async () => {
+  test("the sender of an unread stream is blocked until the client cancels the stream", async () => {
     await using client = await connect(node.urlOf());
     const streams: IncomingStream[] = [];
     client.on("stream", (stream) => void streams.push(stream));

@@ -179,7 +179,7 @@ describe("streams that fail", () => {
     expect(client.openStreams).toBe(0);
   });
 
-  test("a stream fails for its reader when the application closes the client", async () => {
+  test("reading a stream fails when the application closes the client", async () => {
     const { client, stream } = await streaming();
     const waiting = failureOf(stream.bytes());
     client.close();
@@ -205,7 +205,7 @@ describe("streams that are cancelled", () => {
     client.close();
   });
 
-  test("cancelling a stream with an error sends the message of the error to the node", async () => {
+  test("cancel(error) on a stream sends error.message to the node as the reason", async () => {
     const { client, socket, stream } = await streaming();
     await stream.readable.cancel(new Error("disk full"));
     expect(socket.of("cancel", 1)[0]?.reason).toBe("disk full");

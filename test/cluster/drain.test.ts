@@ -1,4 +1,4 @@
-/** Nodes that shut down and move their clients to other nodes, in virtual time. */
+/** Tests how a node shuts down and moves its clients to other nodes. Runs in virtual time. */
 import { describe, expect, test } from "bun:test";
 import type { DrainOptions, DrainReport } from "../../src/cluster/contract.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
@@ -29,7 +29,9 @@ class Crowd {
     this.comeBackMs = comeBackMs;
   }
 
-  /** If set, all nodes share one public URL, and a load balancer routes all clients to this node. */
+  /**
+   * The nodeId to which a simulated load balancer routes all clients. If set, all nodes share one public URL.
+   */
   balancedTo: string | undefined;
 
   async node(nodeId: string, options: Partial<ClusterOptions> = {}): Promise<SimClusterNode> {
@@ -169,7 +171,7 @@ describe("a leaving node", () => {
     }
   });
 
-  test("shutdown stops waiting when it is called again with force, or when its signal is aborted", async () => {
+  test("a running shutdown can be cut short with `force` or with its abort signal", async () => {
     const { sim, crowd, nodes: [a, b] } = await three(68, () => 1e9);
     for (let index = 0; index < 10; index++) {
       crowd.connect(a, `a-${index}`);
@@ -192,8 +194,7 @@ describe("a leaving node", () => {
     const [a] = [await crowd.node("a"), await crowd.node("b")];
     await sim.whole();
     const sdk = a.connectSdk("slow", 0);
-    // The queue is almost full. Another message would exceed its limit, and the node would close the
-    // connection.
+    // Fill the client's queue almost to its limit. One more message would make the node close the connection.
     for (let index = 0; index < 4; index++) {
       void a.cluster.routeMessage("slow", new Uint8Array(270_000));
       await sim.clock.advance(1);
@@ -264,7 +265,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("if a node crashes while clients are moving to it, shutdown reports these clients as timed out and moves the others", async () => {
+  test("shutdown reports clients as timed out if their target node crashes, and moves the remaining clients", async () => {
     const { sim, crowd, nodes: [a, b, c] } = await three(71, (target) => target === "b" ? 1e9 : 50);
     for (let index = 0; index < 100; index++) crowd.connect(a, `client-${index}`);
     const leaving = a.cluster.shutdown({ deadlineMs: 8_000 });
@@ -300,7 +301,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("an SDK client of a leaving node gets a redirect URL of any length, and closes its socket itself", async () => {
+  test("a leaving node redirects an SDK client even if the URL is too long for a close reason", async () => {
     const { sim, nodes: [a] } = await three(73);
     const sink = new FakeSink(a.clock);
     const client = Object.assign(sink, { envelope: encodeMessage });
@@ -333,7 +334,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("a client that always has requests in flight is moved 2 s before the deadline, and still gets its replies", async () => {
+  test("a client with a pending request is redirected 2 s before the shutdown deadline, and still gets the reply", async () => {
     const { sim, nodes: [a] } = await three(74);
     const sink = Object.assign(new FakeSink(a.clock), { envelope: encodeMessage });
     a.cluster.registerConnection("alice", {}, sink);
@@ -403,7 +404,7 @@ describe("an SDK client that is not ready when its node leaves", () => {
 });
 
 describe("a node that is drained", () => {
-  test("drain() moves all clients and redirects new ones until undrain() is called, and the node keeps running", async () => {
+  test("after drain(), a node keeps running but redirects all clients until undrain() is called", async () => {
     const { sim, crowd, nodes: [a, b] } = await three(80);
     for (let index = 0; index < 10; index++) crowd.connect(a, `client-${index}`);
     expect(await sim.settle(a.cluster.drain())).toMatchObject({ moved: 10, timedOut: 0 });
@@ -421,7 +422,7 @@ describe("a node that is drained", () => {
     await expect(a.cluster.drain()).rejects.toThrow("cannot drain this node");
   });
 
-  test("shutdown does not wait for clients that an earlier drain has redirected and that never arrived at another node", async () => {
+  test("shutdown() does not wait again for clients that timed out in an earlier drain", async () => {
     const { sim, crowd, nodes: [a] } = await three(84, () => 1e9);
     crowd.connect(a, "gone");
     expect(await sim.settle(a.cluster.drain())).toMatchObject({ timedOut: 1 });
@@ -449,7 +450,7 @@ describe("a node that is drained", () => {
 });
 
 describe("a node with the option rebalance", () => {
-  test("a node with the option `rebalance` moves some of its clients to a node that has just started, and moves none of them twice", async () => {
+  test("a node with the option `rebalance` moves some of its clients to a node that has just started", async () => {
     const sim = new SimCluster(82);
     const crowd = new Crowd(sim);
     const [a, b] = [await crowd.node("a", { rebalance: true }), await crowd.node("b", { rebalance: true })];

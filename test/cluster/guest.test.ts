@@ -82,7 +82,7 @@ describe("a guest", () => {
 });
 
 test("createCluster() throws if `guest` is set without `nodes`", () => {
-  expect(() => createCluster({ nodeId: "guest", guest: true })).toThrow("nodes must name at least one node");
+  expect(() => createCluster({ nodeId: "guest", guest: true })).toThrow("the nodes option is empty");
 });
 
 test("a guest fails to start when no node answers", async () => {

@@ -49,7 +49,7 @@ describe("ConnectionHealth", () => {
     expect(stale()).toEqual(["b"]);
   });
 
-  test("the health check reports a closing connection only after finding it closing twice in a row", () => {
+  test("a connection is reported as stale if it is still closing at the second health check", () => {
     const { connect, stale } = node();
     connect("alice").outbox.close(1000, "");
     expect(stale()).toEqual([]);
@@ -71,7 +71,7 @@ describe("ConnectionHealth", () => {
     expect([stale(), stale(), stale()]).toEqual([["connection-3"], ["connection-20003"], []]);
   });
 
-  test("a health check scan that spans several calls handles connections that open or close between the calls", () => {
+  test("a health check finds stale connections even if connections open and close in the middle of its scan", () => {
     const { connect, disconnect, stale } = node();
     const connections = Array.from({ length: 20_000 }, (_, index) => connect(`connection-${index}`));
     expect(stale()).toEqual([]);

@@ -28,13 +28,13 @@ function shares(spread: Spread, count: number): Record<string, number> {
 }
 
 describe("nextBatchSize", () => {
-  test("the batch size doubles up to 10,000 while clients arrive fast", () => {
+  test("a drain doubles its batch size after each fast batch, up to 10,000 clients", () => {
     const sizes = [1_000];
     for (let batch = 0; batch < 5; batch++) sizes.push(nextBatchSize(sizes.at(-1) as number, 200));
     expect(sizes).toEqual([1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
   });
 
-  test("the batch size keeps halving, down to 100, while clients are slow to reconnect to other nodes", () => {
+  test("a drain halves its batch size after each slow batch, down to 100 clients", () => {
     const sizes = [1_000];
     for (let batch = 0; batch < 5; batch++) sizes.push(nextBatchSize(sizes.at(-1) as number, 2_000));
     expect(sizes).toEqual([1_000, 500, 250, 125, 100, 100]);
@@ -111,7 +111,7 @@ describe("the close reason of a redirect", () => {
     },
   );
 
-  test("the close reason is valid JSON of at most 123 bytes for any id", () => {
+  test("the close reason of a redirect is valid JSON of at most 123 bytes, whatever the connectionId", () => {
     fc.assert(fc.property(fc.string({ unit: "grapheme", maxLength: 60 }), fc.boolean(), (id, hasId) => {
       const url = redirectUrl("ws://127.0.0.1:8080", "/ws", hasId ? id.toWellFormed() : null);
       const reason = closeReason(url);

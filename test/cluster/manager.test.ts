@@ -210,7 +210,7 @@ describe("a node of the cluster", () => {
     expect(b.events).toEqual(["up a"]);
   });
 
-  test("a node answers the ping of an SDK client, except while other data for the client are waiting to be sent", async () => {
+  test("a node answers an SDK client's ping only if nothing is queued for that client", async () => {
     const sim = new SimCluster(7);
     const node = await sim.node("a");
     const sink = node.connect("alice");
@@ -222,7 +222,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("a reply waits for room in an SDK client's full queue, but a long reply is replaced with `too-large`", async () => {
+  test("when an SDK client's queue is full, short replies wait and long replies become `too-large` errors", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000 });
     const sdk = node.connectSdk("alice", 0);
@@ -268,7 +268,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("SDK clients on any node acknowledge messages and reply to requests, unlike plain clients", async () => {
+  test("only SDK clients acknowledge messages and reply to requests, whichever node they are on", async () => {
     const sim = new SimCluster(8);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     await sim.whole();
@@ -356,7 +356,7 @@ describe("a node of the cluster", () => {
 });
 
 describe("the health check", () => {
-  test("the health check removes a connection that the provider no longer has, and emits connectionclose", async () => {
+  test("the health check removes a connection that has disappeared from the application's connection provider", async () => {
     const sim = new SimCluster(8);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     const events = connectionEvents(a);
@@ -374,7 +374,7 @@ describe("the health check", () => {
     await sim.stop();
   });
 
-  test("the health check uses the new socket when the provider has replaced the socket of a connection", async () => {
+  test("the health check detects that the ConnectionProvider has replaced a connection's socket", async () => {
     const sim = new SimCluster(9);
     const a = await sim.node("a");
     const [before, after] = [new FakeSink(a.clock), new FakeSink(a.clock)];
@@ -415,7 +415,7 @@ describe("the health check", () => {
     await sim.stop();
   });
 
-  test("the health check logs errors of the provider, and the connections keep working", async () => {
+  test("connections keep working when the connection provider throws during a health check", async () => {
     const sim = new SimCluster(10);
     const lines: string[] = [];
     const say = (message: string): void => void lines.push(message);

@@ -97,7 +97,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("requests for a topic are not sent to a node that has answered `unsupported`, until that node adds a handler", async () => {
+  test("a node that answers `unsupported` gets no more requests for that topic until it adds a handler", async () => {
     const { sim, a, b, c } = await three();
     for (const { cluster } of [a, b]) cluster.onNodeRequest("load", () => "1");
     let sentToC = 0;
@@ -160,7 +160,7 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test("onNodeRequest() accepts only one handler for each name, and a new one after the first is removed", async () => {
+  test("onNodeRequest() allows only one handler per name at a time", async () => {
     const { sim, a } = await three();
     const remove = a.cluster.onNodeRequest("one", () => "first");
     expect(() => a.cluster.onNodeRequest("one", () => "second")).toThrow("there is a handler already");
@@ -242,7 +242,7 @@ describe("a node that has just started", () => {
     await sim.stop();
   });
 
-  test("broadcasts from a node that is still joining arrive in order, even if only one of them has timeoutMs", async () => {
+  test("a joining node delivers broadcasts in order, even if their timeouts differ", async () => {
     const { sim, a, cluster } = await joining();
     const sink = a.connect("alice");
     await sim.settle(Promise.all([cluster.broadcast("1", { timeoutMs: 6_000 }), cluster.broadcast("2")]));

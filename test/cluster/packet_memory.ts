@@ -1,4 +1,4 @@
-/** Prints how many bytes each short message keeps in memory while its client does not read. Needs `gc()`. */
+/** Queues short messages for a stalled client, and prints the memory retained per message. Needs `gc()`. */
 import { SimCluster } from "../support/sim_cluster.ts";
 import { bufferBytes } from "./buffer_bytes.ts";
 
@@ -8,7 +8,7 @@ const sim = new SimCluster(7);
 const [a, b] = [await sim.node("a"), await sim.node("b")];
 await sim.whole();
 b.connect("fast");
-// Like a real socket, this one copies what it is given.
+// Makes the fake socket copy the data that it sends, as a real socket does.
 const slow = b.connectSdk("slow", 0);
 const send = slow.send.bind(slow);
 slow.send = (data) => send(data.slice());

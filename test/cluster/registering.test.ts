@@ -99,7 +99,7 @@ describe("registering a connection", () => {
         expect(register).toThrow('register connection "alice": ');
       }
     }
-    // The tag `__proto__` is rejected, because CBOR decoders rename this key.
+    // A tag must not be named `__proto__`, because CBOR decoders would rename it.
     const details = { tags: { ["__proto__"]: "tag" } };
     expect(() => a.cluster.registerConnection("alice", details, new FakeSink(a.clock))).toThrow("__proto__");
     expect(a.cluster.view().connections.total).toBe(0);

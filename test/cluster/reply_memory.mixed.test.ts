@@ -10,19 +10,19 @@ function startWithGc(file: string): ReturnType<typeof startChild> {
 test("a node frees the long replies that it cannot send to a client that never reads", async () => {
   await using child = startWithGc("reply_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
-  // All 100 replies are sent in one turn of the event loop. The outbox accepts up to `BURST_BYTES_MAX` bytes
-  // of such a burst, so about a third of the replies stay in memory.
+  // The node sends all 100 replies in one burst. About a third of them fit into `BURST_BYTES_MAX` and stay in
+  // the outbox. The rest must be freed.
   expect(Number(kept)).toBeLessThan(50);
 }, 30_000);
 
-test("the reply cache stays within 32 MiB if all requests arrive before the first reply", async () => {
+test("the reply cache stays within 32 MiB during a burst of concurrent requests", async () => {
   await using child = startWithGc("reply_cache_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
   expect(Number(kept)).toBeLessThan(35);
 }, 30_000);
 
 test(
-  "a node that queues a short message for a stalled client frees the packet in which the message arrived",
+  "a short message queued for a stalled client does not keep its whole packet in memory",
   async () => {
     await using child = startWithGc("packet_memory.ts");
     const [line] = await child.waitFor(/\{"publication".*\}/);

@@ -5,7 +5,7 @@ import { SimCluster } from "../support/sim_cluster.ts";
 
 describe("a large cluster", () => {
   test(
-    "fifty nodes know all connections, deliver messages between all nodes, and notice that a node has crashed",
+    "a cluster of fifty nodes routes messages between all nodes and detects a crashed node",
     async () => {
       const nodes = scale(14, 50);
       const sim = new SimCluster(50, {

@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
 describe("sending messages without a Raft leader", () => {
-  test("messages are delivered while the nodes wait for a missing node before they form the Raft cluster", async () => {
+  test("messages are delivered before the Raft cluster has formed", async () => {
     const sim = new SimCluster(51);
     const a = await sim.node("a", { raft: true, nodes: ["b", "c"] });
     const b = await sim.node("b", { raft: true, nodes: ["a", "c"] });

@@ -42,7 +42,7 @@ describe("an outbox", () => {
     expect(fixture.sink.received.length).toBe(20);
   });
 
-  test("an outbox accepts messages, whether long or empty, only until its queue is full", async () => {
+  test("both long and empty messages count towards an outbox's limit", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "drop" });
     await fixture.sendInTurns("a short one", "x".repeat(5_000), "x".repeat(950), "x");
     expect(fixture.outcomes).toEqual([undefined, undefined, undefined, "backpressure"]);
@@ -63,7 +63,7 @@ describe("an outbox", () => {
     expect(fixture.sink.received).toEqual(["in the socket", "stays"]);
   });
 
-  test("an outbox ends all messages with the outcome `closed` when the socket has closed, and calls the `whenWritable` listeners", async () => {
+  test("when the socket closes, the outbox ends all pending messages with the outcome `closed`", async () => {
     const fixture = new Fixture(10, { sinkBytesMax: 20, slowConsumer: "wait" });
     let told = 0;
     fixture.outbox.whenWritable(() => told++);
@@ -152,7 +152,7 @@ describe("an outbox", () => {
     expect(fixture.sink.closedWith).toEqual({ code: 4000, reason: "enough" });
   });
 
-  test("retire() fails queued messages with `closed`, while messages already in the socket's buffer are delivered", async () => {
+  test("retire() fails only the messages that are not yet in the socket's buffer", async () => {
     const fixture = new Fixture(10, { sinkBytesMax: 10 });
     for (let index = 0; index < 3; index++) fixture.send("x".repeat(10));
     fixture.outbox.retire();
@@ -186,7 +186,7 @@ describe("a whenClosed listener", () => {
     expect(told).toEqual(["open: false", "second", "late", "at once"]);
   });
 
-  test("whenClosed calls its listener when the outbox disconnects a slow client, but not when the outbox only drops messages", async () => {
+  test("disconnecting a slow client calls the `whenClosed` listener, but dropping its messages does not", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 100, slowConsumer: "drop" });
     let told = 0;
     fixture.outbox.whenClosed(() => told++);

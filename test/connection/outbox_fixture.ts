@@ -10,8 +10,8 @@ import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 /**
- * An outbox whose client reads `bytesPerMs` bytes per millisecond, and the outcomes of the messages that were
- * sent to this client.
+ * An outbox with a fake client that reads `bytesPerMs` bytes per millisecond. Records the outcome of each
+ * message.
  */
 export class Fixture {
   readonly clock: SimClock = new SimClock();

@@ -10,11 +10,11 @@ describe("a client that reads too slowly", () => {
   const options = { outboxBytesMax: 1_000, sinkBytesMax: 300 };
   const message = "x".repeat(200);
 
-  test("a client that reads too slowly is closed with 4008, and unsent messages end with the outcome `closed`", async () => {
+  test("a client that reads too slowly is closed with 4008", async () => {
     const fixture = new Fixture(0, options);
     await fixture.sendInTurns(...Array<string>(6).fill(message));
     expect(fixture.sink.closedWith?.code).toBe(4008);
-    // Two messages are in the socket's buffer. They may still be sent before the close frame.
+    // The first two messages have no outcome yet: they are in the socket's buffer and may still be sent.
     expect(fixture.outcomes).toEqual([undefined, undefined, "closed", "closed", "closed", "closed"]);
     fixture.outbox.closed();
     expect(fixture.outcomes).toEqual(Array<SendOutcome>(6).fill("closed"));
@@ -39,8 +39,8 @@ describe("a client that reads too slowly", () => {
     fixture.outbox.whenWritable(() => queuedThen.push(fixture.outbox.queuedBytes));
     fixture.sink.bytesPerMs = 50;
     await fixture.clock.advance(20);
-    // The listener is called when the queue is at most half full. A message counts as 200 bytes plus 64 bytes
-    // of overhead, so only one message fits into half of the queue.
+    // The listener is called when the queue is at most half full. Half of the queue has room for only one
+    // message (200 bytes plus 64 bytes of overhead).
     expect(queuedThen).toEqual([200]);
   });
 });
@@ -65,7 +65,7 @@ describe("a message longer than the whole queue", () => {
     expect(fixture.counters.queuedBytes).toBe(0);
   });
 
-  test("under the policy `wait`, the queue accepts one oversized message, plus further messages up to its limit", () => {
+  test("under the policy `wait`, a single oversized message does not count towards outboxBytesMax", () => {
     const fixture = new Fixture(0, { ...options, slowConsumer: "wait" });
     fixture.send("x".repeat(5_000));
     for (let index = 0; index < 5; index++) fixture.send("x".repeat(200));
@@ -120,7 +120,7 @@ describe("a burst of messages in one turn", () => {
 });
 
 describe("a message that the queue does not limit", () => {
-  test("a message that is exempt from the queue's limit does not mark the client as too slow, even if a long message is queued ahead of it", async () => {
+  test("a message that is exempt from outboxBytesMax does not cause a client with a backlog to be disconnected", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000 });
     await fixture.sendInTurns("x".repeat(5_000));
     fixture.outbox.send("x", 1, () => {}, Infinity, false);

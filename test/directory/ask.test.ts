@@ -132,7 +132,7 @@ describe("unknown connections", () => {
     expect(count.asked).toBe(1);
   });
 
-  test("resolve() returns as soon as the id that it searches for is registered, even if an earlier search for this id found nothing", async () => {
+  test("an earlier failed lookup does not keep resolve() from returning as soon as the id is registered", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();
@@ -252,7 +252,7 @@ describe("describe", () => {
     expect(gone).toEqual({ done: true, value: undefined });
   });
 
-  test("describe() rejects when the owner does not answer or goes down, and when the signal is aborted", async () => {
+  test("describe() rejects with `timeout`, `aborted` or `node-lost` if it ends without the owner's answer", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();

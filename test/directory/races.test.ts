@@ -21,7 +21,7 @@ function snapshotsSent({ nodes }: World): number {
   return nodes.reduce((sum, { directory }) => sum + directory.stats().snapshotsSent, 0);
 }
 
-/** Checks that no snapshots are sent and no errors are found during the next ten heartbeats. */
+/** Checks that no node sends a snapshot or repairs its directory during the next ten heartbeats. */
 async function staysQuiet(it: World): Promise<void> {
   const before = snapshotsSent(it);
   await it.clock.advance(20_000);
@@ -108,7 +108,7 @@ describe("several nodes that claim one id", () => {
     expect(agree(it)).toBe(true);
   });
 
-  test("when an id is unregistered and then registered on another node, the new owner wins even on nodes that missed the removal", async () => {
+  test("a node accepts a connection's new owner even if it has not heard that the old owner unregistered the connection", async () => {
     const it = world([30_000, 0, 0]);
     const [a, b, c] = it.nodes as [Node, Node, Node];
     it.network.joinAll();
@@ -122,7 +122,7 @@ describe("several nodes that claim one id", () => {
     expect(c.directory.lookup("x")?.nodeId).toBe("b");
   });
 
-  test("a client that moves while its old node is cut off stays on the new node, even if the clock of the old node is 14 hours fast", async () => {
+  test("after a partition heals, a client's new node remains the owner even if the old node's clock is 14 hours ahead", async () => {
     // A clock can be 14 hours fast if somebody has entered the local time as UTC.
     const it = world([14 * 3_600_000, 0]);
     const [a, b] = it.nodes as [Node, Node];

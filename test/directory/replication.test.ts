@@ -7,7 +7,7 @@ import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 import type { FakeSession } from "../support/fake_links.ts";
 import { agree, type Node, type World, world } from "./nodes.ts";
 
-/** Returns the sender's (`from`) end of its session with the receiver (`to`). */
+/** Returns the session that node `from` uses to send to node `to`. */
 function way(from: Node, to: Node): FakeSession {
   return from.links.session(to.nodeId) as FakeSession;
 }
@@ -56,7 +56,7 @@ describe("announcements", () => {
 });
 
 describe("snapshots", () => {
-  test("a peer has exactly the routes of the owner after a snapshot, even if routes changed during the snapshot", async () => {
+  test("a peer's copy of the routes is correct even if they change while the snapshot is being sent", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.delayMs = () => 15;

@@ -33,8 +33,8 @@ import { until as poll, within } from "../support/until.ts";
 import { answer, WORDS } from "../support/words.ts";
 
 /**
- * Time limit of `until()`. It must be below the default `heartbeatTimeoutMs` (25 s). Otherwise, the test of
- * that option would pass even if the SDK always used the default.
+ * The timeout of `until()`. Keep it below 25 s, the default of `heartbeatTimeoutMs`. Otherwise, the test of
+ * `heartbeatTimeoutMs` would pass even if the SDK ignored the option.
  */
 const PATIENCE_MS = 15_000;
 const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> =>

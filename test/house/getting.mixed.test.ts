@@ -114,7 +114,7 @@ describe("the npm package", () => {
   }, TEST_TIMEOUT_MS);
 
   test(
-    "the npm package has one FlotillaError class for client and server, with a readable stack",
+    "the client and the server of the npm package share one FlotillaError class",
     async () => {
       const program = `import { FlotillaError } from "flotilla";
 import { connect } from "flotilla/client";
@@ -133,7 +133,7 @@ console.log(thrown instanceof FlotillaError, thrown.stack);
   );
 
   test.each(RUNTIMES)(
-    "on %s, a node fails to start without the client package for its broker, and the error gives the install command",
+    "on %s, start() rejects with an install command if the broker's client package is not installed",
     async (runtime) => {
       const program = `import { createCluster } from "flotilla";
 const redisConnectionString = "redis://127.0.0.1:1", rabbitMQConnectionString = "amqp://127.0.0.1:1";
@@ -466,7 +466,9 @@ const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as
 };
 const nodeNeeded = manifest.engines.node.replace(">=", "");
 
-/** Runs `npm pack` in the clone. Returns the path of the created tarball in `into`. */
+/**
+ * Runs `npm pack` in `repository` and writes the tarball to the folder `into`. Returns the tarball's path.
+ */
 function pack(repository: Folder, into: Folder): string {
   shareNodeModules(repository);
   const printed = execFileSync("npm", ["pack", "--json", "--pack-destination", into.path], {
@@ -492,7 +494,10 @@ function typeErrors(project: Folder, source: string): Promise<string> {
   return tscOutput(project, [], [project.write("typed.ts", source)]);
 }
 
-/** Type-checks `files` in strict mode inside `project`, with some of the type packages of this repository. */
+/**
+ * Type-checks `files` in strict mode inside `project`. `types` names the `@types` packages to load from this
+ * repository.
+ */
 async function tscOutput(
   project: Folder,
   types: readonly string[],
@@ -513,8 +518,8 @@ async function tscOutput(
 }
 
 /**
- * Returns commands that run old versions of Node: the installed Node, which pretends to be version 20, and
- * every Node on the PATH that is older than version 22.
+ * Returns a command for each Node on the PATH that is older than version 22. An additional command runs the
+ * current Node with its version faked as 20.
  */
 function oldNodes(project: Folder): { command: string; args: string[]; version: string }[] {
   const pretend = project.write(

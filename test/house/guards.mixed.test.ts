@@ -1,7 +1,7 @@
 /**
- * Mutation tests for guards: lines of code that protect nodes or uphold a guarantee.
- * Each test removes one guard listed in `guards.ts` from a copy of the sources, and expects that `testName`
- * then fails.
+ * Mutation tests for guards: lines of code that protect nodes or uphold a guarantee. `guards.ts` lists each
+ * guard with a test that covers it. This file removes one guard at a time from a copy of the sources, and
+ * expects that guard's test to fail.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
@@ -12,7 +12,7 @@ import { programOf, ROOT } from "../support/runtimes.ts";
 import { full } from "../support/scale.ts";
 import { GUARDS } from "./guards.ts";
 
-/** The files and folders that are copied, because the tests load them. */
+/** The files and folders that the guards' tests need. They are copied to a temporary folder. */
 const SOURCES = ["mod.ts", "src", "transports", "test", "package.json", "deno.json", "tsconfig.json"];
 const PATIENCE_MS = 60_000;
 
@@ -27,8 +27,8 @@ afterAll(() => copy[Symbol.asyncDispose]());
 type Result = "pass" | "fail" | "not run";
 
 /**
- * Runs the tests `names` of `testFile` in the copy. Returns one result for each name, in the same
- * order. The result is "not run" if Bun reports neither a pass nor a failure.
+ * Runs the named tests of `testFile` in the temporary copy of the sources. Returns one result for each name,
+ * in the same order. The result is "not run" if Bun reports neither a pass nor a failure.
  */
 async function resultsOf(testFile: string, names: readonly string[]): Promise<Result[]> {
   const patterns = names.map((name) => name.replaceAll(/[.*+?^${}()|[\]\\]/g, "\\$&"));
@@ -46,9 +46,9 @@ async function resultsOf(testFile: string, names: readonly string[]): Promise<Re
 }
 
 describe("when all guards are present", () => {
-  // The guards' tests must pass in the copy of the sources before any guard is removed. `npm test` tries only
-  // one of these tests here, because it also runs them all on the original sources. If the copy does not
-  // load, the checks below cannot pass by accident: they expect "fail", but would get "not run".
+  // A control: the guards' tests must pass in the unmodified copy of the sources. Unless `full` is set, only
+  // the first guard's test runs in this block, because `npm test` already runs all of them on the original
+  // sources.
   const controls = full ? GUARDS : GUARDS.slice(0, 1);
   for (const [testFile, guards] of Map.groupBy(controls, ({ testFile }) => testFile)) {
     test(`the tests in ${testFile} pass`, async () => {

@@ -37,8 +37,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (await session.answers()) return true;",
     instead: "if (await session.answers()) return false;",
     testFile: "test/link/handshake.test.ts",
-    testName:
-      "while a peer is alive, a node keeps its session with that peer and refuses other peers with the same nodeId",
+    testName: "a node refuses a new peer that has the same nodeId as a live peer",
   },
   {
     harm: "a man in the middle who relays handshakes becomes the path between two nodes",
@@ -64,7 +63,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (limit.allows(this.#node.clock.now())) return true;",
     instead: "if (limit.allows(this.#node.clock.now()) || limit !== undefined) return true;",
     testFile: "test/link/outsider.test.ts",
-    testName: "a node limits how many packets it decrypts and how many hellos it answers for an outsider",
+    testName: "a node rate-limits an outsider's handshake packets",
   },
   {
     harm: "an attacker's flood on one path keeps other nodes from connecting",
@@ -89,7 +88,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (this.#earlyBytes > this.windowBytes + FRAGMENT_BYTES_MAX) {",
     instead: "if (this.#earlyBytes === Infinity) {",
     testFile: "test/link/recovery.test.ts",
-    testName: "a lane refuses fragments that exceed its receive window or its maximum frame size",
+    testName: "a lane enforces its receive window and its maximum frame size",
   },
   {
     harm: "a packet that waits in a socket is overwritten by the next packet",
@@ -105,8 +104,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "const UNPROVEN_PATHS_MAX = 128;",
     instead: "const UNPROVEN_PATHS_MAX = 1_000_000;",
     testFile: "test/transports/ws.test.ts",
-    testName:
-      "a WsTransport keeps at most 128 sockets of unverified peers, and a genuine node can still join at that limit",
+    testName: "a genuine node can join a WsTransport that has reached its limit of 128 unverified sockets",
   },
   {
     harm: "an outsider learns the names and addresses of all nodes",
@@ -253,8 +251,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "const refusal = refusalOf(settings, request, path);",
     instead: "const refusal = refusalOf(settings, request, undefined);",
     testFile: "test/server/adapters.test.ts",
-    testName:
-      "the option `refuse` answers a handshake with 403 and a JSON error, without calling the handler",
+    testName: "a handshake that the `refuse` callback rejects gets a 403 and never reaches the handler",
   },
   {
     harm: "strangers reach a path that the proxy denies, because they spell it differently",
@@ -299,7 +296,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName:
-      "authorize is asked about each of a client's channel actions, unless it has already allowed that action",
+      "a node caches the channel actions that authorize has allowed, and calls authorize for all others",
   },
   {
     harm: "a client that was removed from a channel goes on publishing there",
@@ -307,8 +304,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#rights.delete(keyOf(action, channel));",
     instead: "",
     testFile: "test/channel/clients.test.ts",
-    testName:
-      "a client that is removed from a channel loses the rights that authorize granted for that channel",
+    testName: "removing a client from a channel clears the client's cached permissions for that channel",
   },
   {
     harm: "a client stays in a forbidden channel by renewing its credentials again and again",
@@ -317,7 +313,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "< Infinity",
     testFile: "test/channel/rights.test.ts",
     testName:
-      "a client cannot keep a forbidden subscription by always renewing its credentials before authorize() has answered",
+      "a client loses a forbidden subscription even if it renews its credentials faster than authorize() answers",
   },
   {
     harm: "a client with short-lived credentials stays in a forbidden channel while authorize is slow",
@@ -334,8 +330,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
     instead: "",
     testFile: "test/channel/rights.test.ts",
-    testName:
-      "if a signed-in client renews with anonymous credentials, it is still disconnected when its old credentials expire",
+    testName: "a signed-in client cannot extend its session by renewing with anonymous credentials",
   },
   {
     harm: "one client blocks a node with requests for the members of a large channel",
@@ -343,8 +338,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#membersInTurn(textOf(data))",
     instead: "this.#members(textOf(data))",
     testFile: "test/channel/bad_input.test.ts",
-    testName:
-      "a node answers only one of a client's members() calls per turn of the event loop, and stops when the client disconnects",
+    testName: "a node answers one members() call per event loop turn for as long as the client is connected",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
@@ -353,7 +347,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "< Infinity",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that joins and leaves a channel 10,000 times a second does not get a slow member disconnected",
+      "a slow member stays connected while another client joins and leaves the channel 10,000 times a second",
   },
   {
     harm: "one client fills the tables of all nodes with subscriptions",
@@ -401,7 +395,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: 'for (const call of sent) this.#answered(call, "unsent");',
     testFile: "test/router/moving.test.ts",
     testName:
-      "if a client's node is lost, the sender reroutes its queued messages in order to the client's new node",
+      "if a client's node is lost, queued messages are rerouted to the client's new node and keep their order",
   },
   {
     harm: "onMessage gets a client's next message before it has handled the previous one",
@@ -535,8 +529,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: 'if (outcome === "backpressure") this.unknown = 1;',
     instead: "",
     testFile: "test/channel/channels.test.ts",
-    testName:
-      "publish() counts a node as `unknown` if the node cannot reserve memory for some subscribers by the deadline",
+    testName: "publish() counts a node as `unknown` if the node is still waiting for memory at the deadline",
   },
   {
     harm: "an SDK client that has moved gets a publication twice",
@@ -544,8 +537,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "if (!this.#seen.add(frame)) return;",
     instead: "",
     testFile: "test/client/channels.test.ts",
-    testName:
-      "a client drops a publication unless its sequence number is the highest so far from the publishing node",
+    testName: "a client drops duplicate and out-of-order publications from the same node",
   },
   {
     harm: "SDK clients do not learn that they missed publications during a partition",
@@ -612,8 +604,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "redirects.send(connection, url, this.#deadline);",
     instead: "redirects.send(connection, undefined, this.#deadline);",
     testFile: "test/cluster/drain.test.ts",
-    testName:
-      "an SDK client of a leaving node gets a redirect URL of any length, and closes its socket itself",
+    testName: "a leaving node redirects an SDK client even if the URL is too long for a close reason",
   },
   {
     harm: "shutdown breaks off open streams",
@@ -630,7 +621,7 @@ const GUARANTEES: readonly Guard[] = [
     instead: "",
     testFile: "test/cluster/drain.test.ts",
     testName:
-      "a client that always has requests in flight is moved 2 s before the deadline, and still gets its replies",
+      "a client with a pending request is redirected 2 s before the shutdown deadline, and still gets the reply",
   },
   {
     harm: "shutdown ends before onMessage has handled all messages",
@@ -698,8 +689,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: "for (const entry of entries) this.#insertEntry.run(entry.index, encodeEntry(entry));",
     instead: "",
     testFile: "test/raft/storage/sqlite.test.ts",
-    testName:
-      "without `mustSync`, a new vote is written to the file at once, but a new commit index is deferred until the next write to the file",
+    testName: "without `mustSync`, write() defers a new commit index but not a new vote",
   },
 
   // --- Socket.IO ---

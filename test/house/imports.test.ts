@@ -1,6 +1,6 @@
 /**
- * Rules for imports: which layer of the library may import which, no import cycles, and no API of a single
- * runtime outside the runtime adapters.
+ * Checks the import rules: each layer of the library imports only from permitted layers, there are no import
+ * cycles, and only the runtime adapters use runtime-specific APIs.
  */
 import { describe, expect, test } from "bun:test";
 import { exists, filesUnder, type Import, importsOf, mask, resolved, textOf } from "../support/source.ts";

@@ -77,7 +77,7 @@ describe("packages", () => {
     const names = Object.keys(manifest.peerDependenciesMeta).filter((name) => !alwaysThere.includes(name));
     for (const name of names) {
       expect(importsIn(source, name)).toBeGreaterThan(0);
-      // `tried` contains each `try` block twice, because matchAll() returns each match and its group.
+      // `tried` contains each `try` block twice: once as the whole match and once as a capture group.
       expect(importsIn(tried, name)).toBe(2 * importsIn(source, name));
     }
   });

@@ -1,6 +1,6 @@
 /**
- * Tests the library without its npm package: imported from a URL, and in a fresh clone on a machine with only
- * one runtime.
+ * Tests two ways to use the library without installing it from npm: importing it from a URL, and cloning the
+ * repository on a machine with only one runtime.
  */
 import { describe, expect, test } from "bun:test";
 import { type AddressInfo, createServer } from "node:net";

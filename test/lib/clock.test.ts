@@ -2,7 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 
 describe("systemClock", () => {
-  test("with and without setImmediate, systemClock fires a 0 ms timer in a later turn of the event loop, unless the timer is cancelled", async () => {
+  test("a 0 ms timer fires in a later turn of the event loop, even if the runtime lacks setImmediate", async () => {
     const { setImmediate } = globalThis;
     const fired: string[] = [];
     for (const [name, immediate] of [["with", setImmediate], ["without", undefined]] as const) {

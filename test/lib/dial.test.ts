@@ -60,7 +60,7 @@ async function opened(events: Partial<SocketEvents> = {}) {
   return { socket: socket as Socket, lines, drains };
 }
 
-/** Dials `url` and returns "opened" or "failed: " with the reason. */
+/** Dials `url` and returns "opened" or "failed: <reason>". */
 async function outcome(url: string, timeoutMs: number): Promise<string> {
   let result = "";
   dial(url, {

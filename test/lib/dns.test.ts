@@ -13,7 +13,7 @@ import { reasonOf } from "../../src/lib/errors.ts";
 import { until } from "../support/until.ts";
 
 const NO_SUCH_NAME = 3;
-/** The end of a response: the IPv4 address 127.0.0.1 for the name in the question, valid for a second. */
+/** The answer section of a DNS response: an A record for 127.0.0.1 with a TTL of one second. */
 const ANSWER = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4, 127, 0, 0, 1];
 
 const formerServers = dns.getServers();
@@ -120,7 +120,6 @@ test("dial() does not fall back to the system's lookup if the DNS server does no
     const opened = () => ({ message() {}, close() {} });
     dial("ws://silent.example.com.:8080", { opened, failed }, { clock: systemClock, timeoutMs: 4_500 });
   });
-  // On Deno, `dial()` always uses the system resolver, which is non-blocking there. That resolver bypasses
-  // this test's DNS server, so `dial()` fails with a different error.
+  // On Deno, `dial()` always uses the system resolver, so it never queries this test's DNS server.
   if (!("Deno" in globalThis)) expect(reason).toContain("the DNS does not answer");
 });

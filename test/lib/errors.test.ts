@@ -18,7 +18,7 @@ test("reasonOf returns a string for any thrown value, even one that cannot be co
   }
 });
 
-test("the default logger writes an error with its cause to the console, and line breaks in the error cannot forge log lines", () => {
+test("line breaks in an error's cause cannot forge lines in the default logger's output", () => {
   const { error: original } = console;
   const lines: string[] = [];
   console.error = (line: string) => void lines.push(line);

@@ -116,7 +116,7 @@ describe("wrapWebSocket", () => {
     expect(lines).toEqual(["close 1006 "]);
   });
 
-  test("a wrapped WebSocket is terminated 5 s after close(), unless `sendsAll` is set and its buffer is still draining", async () => {
+  test("`sendsAll` extends the 5 s close timeout of a wrapped WebSocket while its buffer is draining", async () => {
     for (const sendsAll of [true, false]) {
       const { clock, ws, lines, socket } = wrapped({ drain() {} }, sendsAll);
       socket.send(new Uint8Array(1_000));
@@ -161,7 +161,7 @@ describe("wrapWebSocket", () => {
     expect(polls).toBeLessThan(16 + 1_000 / 8 + 8);
   });
 
-  test("a wrapped WebSocket is closed when a handler throws or rejects, and is not closed twice", async () => {
+  test("a wrapped WebSocket is closed exactly once when a handler fails", async () => {
     const failing = [
       () => {
         throw new Error("handler");

@@ -53,7 +53,7 @@ describe("the handshake", () => {
     await sim.stop();
   });
 
-  test("while a peer is alive, a node keeps its session with that peer and refuses other peers with the same nodeId", async () => {
+  test("a node refuses a new peer that has the same nodeId as a live peer", async () => {
     const sim = new SimLinks(3);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

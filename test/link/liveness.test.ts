@@ -4,7 +4,7 @@ import { MESSAGES } from "../../src/link/contract.ts";
 import { report } from "../support/measure.ts";
 
 describe("the detection of lost peers", () => {
-  test("a node suspects a silent peer, and ends its session when the peer timeout has passed", async () => {
+  test("a silent peer is first suspected, then declared down after the peer timeout", async () => {
     const sim = new SimLinks(1);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
@@ -110,7 +110,7 @@ describe("the detection of lost peers", () => {
     await sim.stop();
   });
 
-  test("measureLatency returns the round-trip time, and rejects for lost and unknown nodes", async () => {
+  test("measureLatency() returns the round-trip time, or rejects if the node is unreachable or unknown", async () => {
     const sim = new SimLinks(6, { features: ["lossless"], faults: { latencyMs: 7 } });
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

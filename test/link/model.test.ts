@@ -117,7 +117,7 @@ class Schedule {
     await this.#sim.start(node);
   }
 
-  /** Stops a node, or kills it. On a killed node, `down()` of the services is not called. */
+  /** Stops or kills a node, at random. A killed node does not call `down()` on its services. */
   async #end(nodeId: string): Promise<void> {
     const node = this.#nodes.get(nodeId);
     if (node === undefined) return;

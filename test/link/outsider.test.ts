@@ -77,9 +77,9 @@ const HANDSHAKE_GARBAGE = (header: Bytes): Bytes => {
 
 describe("an outsider", () => {
   // The kinds of floods, each with the maximum number of cryptographic operations that it may cause in 2 s.
-  // The numbers follow from the rate limits in gate.ts. For each of three senders, a node decrypts a burst of
-  // 512 packets, then 1,024 per second. It answers a burst of 32 hellos, then 16 per second. Each answer
-  // takes about twelve operations.
+  // The outsider poses as three senders: node a, node b and an unknown node. The rate limits in gate.ts let a
+  // node decrypt 512 packets per sender at once, then 1,024 per second. A node answers 32 hellos at once,
+  // then 16 per second. Each answer takes about twelve operations.
   const floods = [
     ["reset", 100],
     ["refuse", 100],
@@ -230,7 +230,7 @@ describe("an outsider", () => {
     20_000,
   );
 
-  test("a node limits how many packets it decrypts and how many hellos it answers for an outsider", async () => {
+  test("a node rate-limits an outsider's handshake packets", async () => {
     const sim = new SimLinks(6);
     const outsider = new Outsider(sim);
     const [a, b] = [sim.node("a"), sim.node("b")];

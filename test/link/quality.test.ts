@@ -4,7 +4,7 @@ import { FadingCount, type LinkObservation, LossMeter, scoreLink } from "../../s
 const NEAR: LinkObservation = { latencyMs: 5, variationMs: 1, loss: 0, flaps: 0, sameHost: false };
 
 describe("the score of a link", () => {
-  test("link quality is higher on the same host, and drops with latency, jitter, loss and interruptions", () => {
+  test("a link's score reflects latency, jitter, loss, interruptions and whether the nodes share a host", () => {
     const near = scoreLink(NEAR);
     expect(scoreLink({ ...NEAR, sameHost: true })).toBe(near + 5);
     expect(scoreLink({ ...NEAR, latencyMs: 50 })).toBeLessThan(near - 10);
@@ -13,7 +13,7 @@ describe("the score of a link", () => {
     expect(scoreLink({ ...NEAR, flaps: 1 })).toBeLessThan(near - 10);
   });
 
-  test("the quality of a link is always from 1 to 100, because 0 means that there is no session", () => {
+  test("the quality score of a link stays between 1 and 100", () => {
     const worst = { latencyMs: 100_000, variationMs: 100_000, loss: 1, flaps: 1_000, sameHost: false };
     expect(scoreLink(worst)).toBe(1);
     expect(scoreLink({ ...NEAR, latencyMs: 0, variationMs: 0, sameHost: true })).toBe(100);

@@ -220,7 +220,7 @@ describe("a lane", () => {
     },
   );
 
-  test("a lane refuses fragments that exceed its receive window or its maximum frame size", () => {
+  test("a lane enforces its receive window and its maximum frame size", () => {
     const receiver = new LaneReceiver(10_000, 50_000, () => undefined);
     const part = { lane: 1, port: 1, total: 40_000, first: false, last: false } as const;
     let held = 0;
@@ -238,7 +238,7 @@ describe("a lane", () => {
       .toThrow("50001");
   });
 
-  test("a lane splits a long frame so that every part fits into a packet together with a ping", () => {
+  test("a lane leaves room for a ping in each packet when it splits a long frame", () => {
     const sender = new LaneSender(0, 1_000_000, fragmentBytesMaxIn(1_200));
     const packer = new Packer(1_200, [sender, new LaneSender(1, 1), new LaneSender(2, 1)]);
     const received = new ReceivedNumbers();

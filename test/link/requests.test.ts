@@ -9,7 +9,7 @@ function fakeSession(): Session {
 }
 
 describe("requests to peers", () => {
-  test("a request to a peer resolves only with an answer that carries its request number and arrives in the same session", async () => {
+  test("an answer from a peer is matched to its request by session and request number", async () => {
     const requests = new Requests<string>(new SimClock(), 10);
     const [session, another] = [fakeSession(), fakeSession()];
     const numbers: number[] = [];

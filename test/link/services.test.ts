@@ -127,7 +127,7 @@ describe("a service that calls the links from a callback", () => {
     expect(answers).toEqual(["ended"]);
   });
 
-  test("a service's `writable` callback is not called in a loop when it tries to send a frame that does not fit into the queue", async () => {
+  test("a frame that does not fit into the queue does not cause an endless loop of `writable` callbacks", async () => {
     const sim = new SimLinks(4);
     const options = { laneQueueBytes: 100_000, laneWindowBytes: 10_000 };
     const [a, b] = [sim.node("a", options), sim.node("b", options)];
@@ -200,7 +200,7 @@ describe("a service that calls the links from a callback", () => {
     },
   );
 
-  test("a restarted peer gets no new session if a service stops the links in its `down` callback", async () => {
+  test("if a service's `down` callback calls links.stop(), the node opens no new session with the restarted peer", async () => {
     const sim = new SimLinks(8);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

@@ -83,7 +83,7 @@ describe("a session", () => {
     await sim.stop();
   });
 
-  test("a session ends on both sides and drops its undelivered frames when the path is cut for longer than the peer timeout", async () => {
+  test("a session ends on both nodes if its path is cut for longer than the peer timeout", async () => {
     const sim = new SimLinks(5);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);

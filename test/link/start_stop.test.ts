@@ -24,7 +24,7 @@ describe("links", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("links cannot start where WebCrypto has no X25519, and the error says so", async () => {
+  test("start() rejects with a descriptive error if WebCrypto does not support X25519", async () => {
     const { generateKey } = crypto.subtle;
     const replace = (value: unknown): void =>
       void Object.defineProperty(crypto.subtle, "generateKey", { value, configurable: true, writable: true });
@@ -63,7 +63,7 @@ describe("links", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("stopping a node's links at any point in a handshake leaves no timer running, and the peer keeps no session", async () => {
+  test("stopping a node's links at any point in a handshake leaks no timers or sessions", async () => {
     for (const lossy of [false, true]) {
       for (let round = 0; round < 24; round++) {
         const sim = new SimLinks(100 + round, {
@@ -72,7 +72,8 @@ describe("links", () => {
         });
         const [a, b] = [sim.node("a"), sim.node("b")];
         await sim.start(a, b);
-        // In some rounds the node stops between two cryptographic operations for the same message.
+        // Varies the timing, so that the node sometimes stops halfway through a message's cryptographic
+        // operations.
         for (let hops = 0; hops < round % 4; hops++) await Promise.resolve();
         await sim.clock.advance(round * 9);
         const pending = pendingCrypto();
@@ -106,7 +107,7 @@ describe("links", () => {
     expect(sim.clock.timers).toBe(0);
   });
 
-  test("a node accepts a restarted peer without probing the peer's old process if that process shut down cleanly", async () => {
+  test("a node promptly accepts a peer that restarts after a clean shutdown", async () => {
     const sim = new SimLinks(4);
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
@@ -122,7 +123,7 @@ describe("links", () => {
     await sim.stop();
   });
 
-  test("a node's links flush all queued frames before telling the peer that the node is stopping", async () => {
+  test("a node sends all queued frames before it announces that it is stopping", async () => {
     for (const seal of ["always", "never"] as const) {
       const sim = new SimLinks(5, { faults: { latencyMs: 1 }, features: ["lossless"] });
       const [a, b] = [sim.node("a", { seal }), sim.node("b", { seal })];

@@ -12,8 +12,8 @@ import { subprotocolsOf } from "../../transports/ws_subprotocol.ts";
 const PATIENCE_MS = 30_000;
 const SECRET = "only the nodes know";
 /**
- * The subprotocols by which nodes recognize each other. Somebody who has recorded them can open sockets at
- * the nodes' path `/cluster` without knowing the secret. The outsiders in these tests do that.
+ * The subprotocols by which nodes recognize each other. The attackers in these tests replay them to open
+ * sockets at `/cluster` without knowing the secret.
  */
 const SUBPROTOCOLS = [...await subprotocolsOf(SECRET)];
 

@@ -9,8 +9,8 @@ import { until } from "../support/until.ts";
 import { type RunningWorker, startWorker } from "../support/workerd.ts";
 
 /**
- * The same secret as in `edge_worker.ts`. The constant cannot be imported, because a Worker may only export
- * handlers.
+ * A copy of the secret in `edge_worker.ts`. That file cannot export the secret, because a Cloudflare Worker
+ * may only export handlers.
  */
 const SECRET = "only the nodes know";
 

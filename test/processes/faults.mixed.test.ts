@@ -80,7 +80,7 @@ function comesBackWhenKilled(runtime: Runtime): void {
 
 function comesBackWhenPaused(runtime: Runtime): void {
   test(
-    `a node on ${runtime} rejoins by itself after a long pause, and does not report its peers as timed out`,
+    `a node on ${runtime} rejoins by itself after a long pause`,
     async () => {
       await using fleet = await Fleet.start(order(runtime), { options: OPTIONS });
       const { victim, others } = split(fleet, runtime);

@@ -155,9 +155,8 @@ export class Worker {
   }
 
   /**
-   * Kills the node and calls `restart()`. The kill loses the messages in the operating system's buffers, even
-   * if they were reported as delivered. This method therefore records which messages were sent around the
-   * outage, and `isExcused()` allows those messages to be missing.
+   * Kills the node and calls `restart()`. Messages in the kernel's buffers may be lost, even if they were
+   * reported as delivered. So `isExcused()` allows messages sent around the time of the outage to be missing.
    */
   async killWithClient(senders: readonly Worker[], restart: () => Promise<void>): Promise<void> {
     const before = senders.map((sender) => sender.log.highest());

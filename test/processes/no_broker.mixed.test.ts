@@ -14,7 +14,9 @@ const START_MS = 120_000;
 const PATIENCE_MS = 90_000;
 const FAILURE = "cannot connect to the broker";
 const RECOVERY = "the broker works again";
-/** The Redis server of these tests has no password, so it accepts any password for its default user. */
+/**
+ * A password that must not appear in a node's output. The Redis server of these tests accepts any password.
+ */
 const PASSWORD = "hidden";
 
 describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
@@ -133,7 +135,7 @@ describe.skipIf(withoutBrokers)("a node that cannot use its broker", () => {
   }
 
   test(
-    "a node keeps retrying while the wrong kind of server answers at its broker's URL, and logs one failure and one recovery",
+    "a node keeps retrying without flooding the log while the wrong kind of server answers at its broker's URL",
     async () => {
       await Promise.all(places.map(async (place, index) => {
         for (const runtime of share(RUNTIMES, index, 3)) await retries(runtime, place);

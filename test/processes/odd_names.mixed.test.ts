@@ -200,7 +200,8 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
     "a close reason of up to 123 bytes reaches a client of another node unchanged",
     async () => {
       const [other] = others();
-      // The test's WebSocket client removes a byte order mark from the start of a reason, so do not send one.
+      // A close reason must not start with a byte order mark, because the test's WebSocket client would strip
+      // the mark.
       const names = share(ODD_NAMES, RUNTIMES.indexOf(runtime), 3);
       const reasons = names.map((name) => [...name].slice(0, 30).join("").replace(/^\ufeff/, "after it"));
       for (const reason of reasons) {

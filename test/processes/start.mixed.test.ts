@@ -3,9 +3,7 @@ import { runChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
 import { scale } from "../support/scale.ts";
 
-/**
- * `npm start` takes about half a minute on two idle processors, so it reaches this limit only when it hangs.
- */
+/** The timeout for `npm start`. A normal run takes about half a minute on two idle processors. */
 const LIMIT_MS = 160_000;
 
 async function start(...flags: string[]): Promise<{ code: number | null; output: string }> {

@@ -71,7 +71,7 @@ function vanish(runtime: Runtime, port: number, path: string, stage: typeof STAG
 }
 
 describe.each(RUNTIMES)("a node on %s", (runtime) => {
-  test("a node releases all resources of a thousand clients that connect and disappear", async () => {
+  test("a node leaks no resources when a thousand clients connect and disappear", async () => {
     const flags = ["--port", "0", "--id", "a", "--secret", SECRET];
     const node = startChild(...nodeCommand(runtime, flags), { cwd: ROOT, env: CLEAN_ENV });
     started.push(node);

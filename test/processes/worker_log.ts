@@ -14,7 +14,7 @@ const PIECE_BYTES = 1_048_576;
 export class WorkerLog {
   readonly path: string;
   readonly #ends: End[] = [];
-  /** All lines except outcomes and call counts, for example `up b` and `down b timeout`. */
+  /** Lines such as `up b` and `down b timeout`. Excludes outcomes and call counts. */
   readonly #others: string[] = [];
   #highest = 0;
   /** How many calls the worker made before its latest restart. */
@@ -45,7 +45,9 @@ export class WorkerLog {
     return this.#earlierCalls + this.#calls;
   }
 
-  /** Returns the log lines that start with `beginning`, excluding outcome and call-count lines. */
+  /**
+   * Returns the log lines that start with `beginning`. Skips lines that report an outcome or a call count.
+   */
   lines(beginning: string): string[] {
     this.#catchUp();
     return this.#others.filter((line) => line.startsWith(beginning));

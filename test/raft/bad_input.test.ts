@@ -99,8 +99,8 @@ describe("wrong entries", () => {
     member.receive({ type: "heartbeat", from: 2, term: 3, commit: 2, round: 1 });
     member.receive({ ...APPEND, commit: 3 });
     const entries = [entry(4, 2)];
-    // The append starts before the last entry that the member has committed. The member answers with its
-    // commit index and replaces nothing.
+    // This message would overwrite committed entries. The member keeps its log and answers with its commit
+    // index.
     const before = member.terms;
     member.receive({ ...APPEND, term: 4, index: 1, logTerm: 1, entries });
     expect(member.terms).toEqual(before);
@@ -138,7 +138,7 @@ describe("wrong senders", () => {
     );
   });
 
-  test("a leader commits nothing if a follower acknowledges entries that the leader does not have", () => {
+  test("a leader does not advance its commit index for acknowledgements beyond the end of its log", () => {
     const { leader } = leaderOf(3);
     for (const from of [2, 3]) {
       leader.receive({

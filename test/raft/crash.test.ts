@@ -121,7 +121,7 @@ describe("after a crash that loses everything that was not synced", () => {
     expect(member.raw.status()).toMatchObject({ commit: 0, applied: 0 });
   });
 
-  test("if a member lost its hard state in a crash, it adopts the last term in its log and stores it", () => {
+  test("a member that lost its hard state in a crash restores its term from its last log entry", () => {
     const member = new Member(3, [1, 2, 3], { terms: [1, 4] });
     member.settle();
     expect({ term: member.term, kept: member.durableHardState.term }).toEqual({ term: 4, kept: 4 });

@@ -72,10 +72,9 @@ function membersOf(verdict: Verdict): [string, number][] | string {
 }
 
 describe("re-forming a cluster that lost its quorum", () => {
-  test("a cluster in a joint configuration is re-formed if a quorum of the outgoing voters has lost its data", () => {
-    // A node that has lost its disk gets a new raftId. So node a is now member 4 instead of member 1. While
-    // this change was in progress, node b lost its disk too, and with it member 2. Of the outgoing voters 1,
-    // 2 and 3, only 3 still exists.
+  test("a cluster in a joint configuration is re-formed if most of the outgoing voters have lost their data", () => {
+    // Node a lost its disk, so its raftId changed from 1 to 4. During that configuration change, node b
+    // (raftId 2) lost its disk too. Of the outgoing voters 1, 2 and 3, only 3 is left.
     const nodes = { 1: "a", 2: "b", 3: "c", 4: "a" };
     const peers = { a: identity(4, OURS, 9), b: identity(5, null) };
     const joint = { incoming: [4, 2, 3], outgoing: [1, 2, 3], nodes };
@@ -95,7 +94,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     );
   });
 
-  test("a node does not re-form the cluster if its peers are still in that cluster, but under new raftIds", () => {
+  test("a node does not re-form a cluster that its peers have rejoined with new raftIds", () => {
     const nodes = { 1: "a", 2: "b", 3: "c" };
     const peers = { a: identity(4, OURS), b: identity(5, OURS) };
     const own = identity(3, OURS);
@@ -111,7 +110,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     const rest = { nodeId: "b", incoming: [1, 2, 3], witnesses: [3], nodes };
     const own = (nodesToReform: number): Identity => ({ ...identity(2, OURS), nodesToReform });
 
-    test("two nodes re-form their cluster after one loses its log, if no third node can have the lost entries", () => {
+    test("two nodes re-form their cluster after one loses its log, unless a third node might have the lost entries", () => {
       const peers = { a: identity(4, null) };
       expect(membersOf(judgeMember(scene({ ...rest, own: own(2), peers })))).toEqual([["a", 4], ["b", 2]]);
       expect(membersOf(judgeMember(scene({ ...rest, own: own(0), peers })))).toBe("run");
@@ -216,7 +215,7 @@ describe("Founder", () => {
     expect(sent.slice(2)).toEqual(["withdraw b", "withdraw c"]);
   });
 
-  test("a node takes part in only one plan to form a cluster at a time, whether its own or a peer's", () => {
+  test("a node never takes part in two cluster formations at once", () => {
     const { founder, sent, plans } = makeFounder();
     founder.follow(verdict);
     const [plan] = plans as [Plan];

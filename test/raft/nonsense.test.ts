@@ -68,8 +68,8 @@ const makers: readonly Maker[] = [
 ];
 
 /**
- * Returns the terms of the first 16 committed entries. There may be many more, because a random snapshot may
- * have made the log very long.
+ * Returns the terms of the committed entries. Stops after 16 entries, because a random snapshot can make the
+ * commit index huge.
  */
 const committedTerms = (member: Member): number[] =>
   Array.from({ length: Math.min(member.commit, 16) }, (_, place) => member.raw.termAt(place + 1) ?? 0);

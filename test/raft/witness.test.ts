@@ -80,7 +80,7 @@ describe("the votes of a witness", () => {
     ]);
   });
 
-  test("only an entry of a later term can lower the index that a witness has recorded", () => {
+  test("a witness lowers its last log index only when it receives an entry of a later term", () => {
     const probe = answer(RECORD, appendOf(5, 4, 8));
     expect(probe.record).toBe(RECORD);
     expect(probe.replies[0]).toMatchObject({ index: 8, reject: false });

@@ -47,7 +47,7 @@ describe("hybrid clock", () => {
     expect(stamps.next()).toBe(stampOf(START_MS + 60_000) + 1);
   });
 
-  test("more than 4,096 stamps in one millisecond still increase and are safe integers", () => {
+  test("stamps keep increasing even if more than 4,096 are created in one millisecond", () => {
     const { stamps } = clockAt(START_MS);
     let last = 0;
     for (let count = 0; count < 10_000; count++) {

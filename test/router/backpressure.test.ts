@@ -71,7 +71,7 @@ describe("messages to a slow client under the policy `wait`", () => {
     expect(numbers(sink.received)).toEqual([0, 0]);
   });
 
-  test("the router adds one listener to the outbox, no matter how many calls reach their deadline", async () => {
+  test("the router does not leak outbox listeners when messages to a slow client time out", async () => {
     const cluster = new FakeCluster(1, { outbox: WAIT });
     const a = cluster.node(0);
     a.connect("bob", 0);
@@ -151,7 +151,7 @@ describe("messages to a slow client under the policy `wait`", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("after a client disconnects, its queued messages are delivered only if it reconnects", async () => {
+  test("messages queued for a disconnected client are delivered only if the client reconnects", async () => {
     const cluster = new FakeCluster(3, { outbox: WAIT });
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob", 0);
@@ -211,7 +211,7 @@ describe("messages to a slow client under the other policies", () => {
 });
 
 describe("a full lane to another node", () => {
-  test("messages wait while the send queue to a peer is full, and then arrive in order, in one frame per call", async () => {
+  test("messages that had to wait for a full lane arrive in order", async () => {
     const cluster = new FakeCluster(2);
     cluster.network.laneBytes = 3_000;
     const [a, b] = [cluster.node(0), cluster.node(1)];

@@ -19,7 +19,7 @@ describe("when a node is lost", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("if a client's node is lost, the sender reroutes its queued messages in order to the client's new node", async () => {
+  test("if a client's node is lost, queued messages are rerouted to the client's new node and keep their order", async () => {
     const cluster = new FakeCluster(3);
     cluster.network.laneBytes = 2_000;
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
@@ -38,7 +38,7 @@ describe("when a node is lost", () => {
 });
 
 describe("when a session has ended but the router has not been informed yet", () => {
-  test("a message to a client of a node that was just lost is delivered once the client reconnects to another node", async () => {
+  test("messages reach a client that reconnects to another node after its own node was lost", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");

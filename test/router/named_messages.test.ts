@@ -18,7 +18,7 @@ describe("a message with a messageId", () => {
     expect(sink.received).toEqual(["x"]);
   });
 
-  test("a message with a messageId can be delivered again after rememberMs, or after rememberedMessagesMax newer messages", async () => {
+  test("a node forgets a messageId after `rememberMs`, or after `rememberedMessagesMax` newer messages", async () => {
     const cluster = new FakeCluster(1, { router: { rememberMs: 1_000, rememberedMessagesMax: 2 } });
     const a = cluster.node(0);
     const sink = a.connect("alice");
@@ -33,7 +33,7 @@ describe("a message with a messageId", () => {
     expect(sink.received).toEqual(["1", "2", "3", "1", "1"]);
   });
 
-  test("the messageId of a pending call prevents duplicates even after rememberMs has passed", async () => {
+  test("a messageId is remembered for longer than rememberMs while its call is still pending", async () => {
     const cluster = new FakeCluster(1, { router: { rememberMs: 1_000 } });
     const a = cluster.node(0);
     const sink = a.connect("alice", 0);

@@ -40,7 +40,7 @@ describe("sockets", () => {
     expect(served.closes).toEqual([{ code: 4321, reason: "enough" }]);
   });
 
-  test("a socket sends the close code and reason of the server to the client", async () => {
+  test("the client receives the code and reason that the server passes to close()", async () => {
     const { client, served } = await fixture.standard("/plain");
     const closed = closeOf(client);
     served.socket.send("last words");

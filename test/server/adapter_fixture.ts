@@ -70,8 +70,8 @@ export const UNSENDABLE: Readonly<Record<string, () => unknown>> = {
 };
 
 /**
- * A listener for the tests of the adapters, with a path for each test case. Stores the latest socket and the
- * remote address of the latest request.
+ * The server for the adapter tests. Each test case has its own URL path. Records the latest socket and the
+ * latest remote address.
  */
 export class AdapterFixture {
   readonly listener: Listener;

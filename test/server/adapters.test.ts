@@ -152,7 +152,7 @@ describe("requests", () => {
     expect(lines).toEqual(Array(10).fill("a request handler failed"));
   });
 
-  test("a blocked event loop does not make a listener reopen its port, which would drop waiting connections", async () => {
+  test("a listener does not reopen its port just because the event loop was blocked", async () => {
     const errors: string[] = [];
     const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
     const listener = await listen({ port: 0, clock: fasterClock(100), logger, fetch: () => new Response() });
@@ -212,7 +212,7 @@ describe("upgrades", () => {
     client.destroy();
   });
 
-  test("the option `refuse` answers a handshake with 403 and a JSON error, without calling the handler", async () => {
+  test("a handshake that the `refuse` callback rejects gets a 403 and never reaches the handler", async () => {
     fixture.remote = undefined;
     const client = await RawClient.connect(fixture.listener.port, "/echo", {
       "sec-websocket-protocol": "stranger",

@@ -110,7 +110,7 @@ describe("POST /api/messages", () => {
     expect(alice.sent).toEqual(["hi"]);
   });
 
-  test("POST /api/messages sends base64 as a binary message", async () => {
+  test("POST /api/messages decodes the `base64` field and sends the bytes as a binary message", async () => {
     const alice = connected(cluster, "alice");
     await batch({ connectionIds: ["alice"], base64: "AAH/" });
     expect(alice.sent).toEqual([new Uint8Array([0, 1, 255])]);

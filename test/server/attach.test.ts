@@ -176,7 +176,7 @@ test("getConnInfo of Hono works in an app that listen() serves", async () => {
   expect(remote).toMatchObject({ address: "127.0.0.1", port: expect.any(Number) });
 });
 
-test("acceptor() closes an unpausable socket with 1008 when too many incoming messages are waiting", () => {
+test("if a socket cannot be paused, acceptor() closes it with 1008 when too many incoming messages are queued", () => {
   const closes: unknown[] = [];
   const listeners: Record<string, (event: SocketEvent) => void> = {};
   const webSocket = {

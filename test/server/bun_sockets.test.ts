@@ -101,7 +101,7 @@ describe("the messages of one turn of the event loop", () => {
     expect(webSocket.writes.slice(2)).toEqual([["4", "5"]]);
   });
 
-  test("a socket stops batching messages after an event loop turn with only one message", async () => {
+  test("a socket stops batching after it has sent only one message in a turn of the event loop", async () => {
     for (const messages of [["1", "2", "3"], ["4"]]) {
       for (const message of messages) socket.send(message);
       await nextTurn();

@@ -226,7 +226,7 @@ describe("upgrade requests from different origins", () => {
     ],
   ];
   test.each(cases)(
-    "an upgrade request from %s gets the expected status",
+    "the origin check decides whether to accept an upgrade request from %s",
     async (_who, headers, options, status) => {
       const listener = await served(options);
       const client = await connect(listener, "/ws", headers);
@@ -382,7 +382,7 @@ describe("a connected client", () => {
 });
 
 describe("a node that accepts no clients", () => {
-  test("a node closes new clients with 1001 and a redirect while it shuts down", async () => {
+  test("during shutdown, a node closes new connections with 1001 and a redirect", async () => {
     const listener = await served();
     cluster.goodbye = '{"redirect":"ws://127.0.0.1:1/ws"}';
     const client = await connect(listener, "/ws");
@@ -522,7 +522,7 @@ describe("GET <channelName>", () => {
     expect([node.status, node.head.includes("known"), accepted]).toEqual([101, true, 1]);
   });
 
-  test("the /cluster endpoint answers 403 to web pages, and 404 if the transport accepts no sockets", async () => {
+  test("the /cluster endpoint refuses web pages, and exists only if the transport accepts sockets", async () => {
     const without = await connect(await served(), "/cluster");
     expect(without.status).toBe(404);
     cluster.acceptor = ACCEPTS_ALL;

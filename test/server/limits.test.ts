@@ -153,7 +153,7 @@ describe("limits", () => {
     expect(cluster.stats().rejected["slow-consumer"]).toBe(1);
   });
 
-  test("a broadcast reaches all clients that read, even if the total size of its copies exceeds clientBytesMax", async () => {
+  test("a broadcast reaches all fast clients, even if its copies together exceed clientBytesMax", async () => {
     const node = await serveNode({ nodeId: "a", dev: true, raft: false, clientBytesMax: 524_288 });
     ends.push(() => node[Symbol.asyncDispose]());
     const { cluster, listener } = node;
@@ -271,8 +271,8 @@ describe("limits", () => {
       client.send(OPCODE.binary, message);
       client.send(OPCODE.binary, encodeCredit(1, sent, 1));
     }
-    // Credit frames bypass the onMessage queue, so the length of `clientFrames` shows how much the server has
-    // read.
+    // The client has sent one credit frame after each message. Credit frames bypass the onMessage queue, so
+    // counting them shows how many messages the server has read.
     const { clientFrames } = cluster;
     await until("the server reads messages", () => clientFrames.length > 1_000);
     for (let trips = 0; trips < 10; trips++) await (await fetch(`${listener.url}/healthz`)).text();

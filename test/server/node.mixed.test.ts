@@ -57,7 +57,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
     expect(client.closeFrame()?.code).toBe(1001);
   }, PATIENCE_MS);
 
-  test("a node exits at once after a second signal", async () => {
+  test("a second signal makes a node exit immediately", async () => {
     const { node, port } = await startNode(runtime, ["--port", "0"]);
     const unfinished = holdUp(port);
     const client = await RawClient.connect(port, "/ws");
@@ -103,8 +103,8 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
         () => net.connect(port, "127.0.0.1").on("error", () => undefined),
       );
       await until("all have connected or were refused", () => crowd.every(({ connecting }) => !connecting));
-      // On Node and Deno, the server closes silent connections to make room for new ones. On Bun, the server
-      // closes them only after some seconds, so the test closes them itself.
+      // On Node and Deno, the server closes idle connections to make room for new ones. On Bun, that takes
+      // several seconds, so the test closes the connections from the client side.
       if (runtime === "bun") { for (const socket of crowd) socket.destroy(); }
       const send = (): Promise<unknown> =>
         json(`http://127.0.0.1:${port}/api/messages/alice`, {
@@ -186,7 +186,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   }, PATIENCE_MS);
 });
 
-test("after attach(), the application still gets the body of a request that asks for an upgrade to h2c, even on Node 22.18", async () => {
+test("attach() preserves the body of an h2c upgrade request on Node versions without shouldUpgradeCallback", async () => {
   const server: Server & Pick<HttpServer, "shouldUpgradeCallback"> = createServer((request, response) => {
     request.pipe(response);
   });

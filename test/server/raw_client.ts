@@ -25,7 +25,9 @@ export class RawClient {
   ended = false;
   readonly #tcp: net.Socket;
   #bytes = new Uint8Array(0);
-  /** The data that has arrived after `#bytes`. Appended to `#bytes` when the next frame is complete. */
+  /**
+   * Received chunks that are not in `#bytes` yet. They are appended once the whole next frame has arrived.
+   */
   #later: Uint8Array[] = [];
   #laterBytes = 0;
   /** The length of the next frame in bytes, or 0 while it is unknown. */

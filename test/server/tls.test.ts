@@ -1,4 +1,4 @@
-/** TLS on the listener, with the adapter of the runtime that runs the tests. */
+/** Tests the listener's TLS support on the current runtime. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ import { codeOf } from "../support/code_of.ts";
 import { until } from "../support/until.ts";
 import { Served } from "./adapter_fixture.ts";
 
-/** A certificate for another name, valid until 2126. */
+/** A second certificate, with the common name `renewed`. Valid until 2126. */
 const RENEWED = `-----BEGIN CERTIFICATE-----
 MIIBlzCCAT2gAwIBAgIUHOweGcSyFdrRwWjcOhXtKx0g80cwCgYIKoZIzj0EAwIw
 EjEQMA4GA1UEAwwHcmVuZXdlZDAgFw0yNjEyMTcxMTQxMDRaGA8yMTI2MTEyMzEx

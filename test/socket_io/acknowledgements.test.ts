@@ -22,7 +22,7 @@ test("simultaneous acknowledgements are batched, with one request in flight at a
   expect(batches.at(-1)).toEqual([2_500]);
 });
 
-test("a value too deeply nested to encode does not affect the other acknowledgements", async () => {
+test("an acknowledgement that is too deeply nested to encode does not block later acknowledgements", async () => {
   const sent: unknown[] = [];
   const acknowledgements = new Acknowledgements(async (values) => void sent.push(...values.map(decodeValue)));
   let nested: unknown = [];

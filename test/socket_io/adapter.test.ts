@@ -244,7 +244,7 @@ describe("sockets of other servers", () => {
     expect(await a.io.in("room").fetchSockets()).toEqual([]);
   });
 
-  test("fetchSockets() returns a server's other sockets when one socket's data cannot be serialized", async () => {
+  test("fetchSockets() omits only the socket whose data cannot be serialized", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
     const data: Record<string, unknown> = {};
@@ -329,7 +329,7 @@ describe("events for other servers", () => {
     expect(await a.io.of("/room-7").serverSideEmitWithAck("end")).toEqual(["ended"]);
   });
 
-  test("if a server acknowledges an event with a value that cannot be encoded, the callback drops the value without throwing", async () => {
+  test("an acknowledgement callback does not throw if its value cannot be encoded", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b, c] = servers.all;
     b.io.on("asked", (callback: () => void) => callback());
@@ -357,8 +357,7 @@ describe("events for other servers", () => {
   });
 
   test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
-    // The test recognizes the adapter's timer by this fractional delay. The node sets a timer for the same
-    // timeout, but rounds the delay to whole milliseconds.
+    // Only the adapter's timer has this fractional delay, because the node rounds the delay of its own timer.
     const timeoutMs = 54_321.5;
     const open = new Set<Timer>();
     const clock: Clock = {
@@ -431,7 +430,7 @@ describe("nodes", () => {
   test("the queue of events for a slow node is limited, and other nodes still get every event", async () => {
     const warnings: unknown[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    // Node c is cut off below. The long timeout keeps it in the cluster meanwhile, even on a busy machine.
+    // The long peer timeout keeps node c in the cluster during the partition below, even on a busy machine.
     await using servers = await three({ logger, peerTimeoutMs: 60_000 });
     const [a, b, c] = servers.all;
     const heard = [b, c].map(({ client }) => {
@@ -499,7 +498,7 @@ describe("nodes", () => {
     expect(heard).toBe(60);
   });
 
-  test("a node can start, emit one event and shut down at once without losing the event", async () => {
+  test("an event is delivered even if the sending node has just started and shuts down right afterwards", async () => {
     await using servers = await three();
     const heard: unknown[] = [];
     servers.all[0].io.on("news", (value: unknown) => void heard.push(value));
@@ -528,7 +527,7 @@ describe("nodes", () => {
     expect(await other.io.of("/").adapter.serverCount()).toBe(4);
   });
 
-  test("an event that is emitted right after its node starts reaches the clients of other nodes", async () => {
+  test("a node that has just started can emit an event to the clients of other nodes", async () => {
     await using servers = await three();
     const heard = heardBy(servers.all, "news");
     const transportType = servers.hub.transport("d");

@@ -16,7 +16,10 @@ Object.assign(net.Server.prototype, {
   },
 });
 
-/** Wraps a node. `members` holds the properties that Socket.IO's tests expect an adapter to have. */
+/**
+ * Creates a node's adapter for Socket.IO's own tests. `members` holds the extra adapter properties that these
+ * tests use.
+ */
 class WatchedNode {
   readonly createAdapter: ReturnType<typeof createAdapter>;
   readonly members: object;

@@ -30,7 +30,7 @@ describe("values that Socket.IO servers send each other", () => {
     expect(copyOf(table)).toEqual({ rows: [1, 2] });
   });
 
-  test("bytes arrive as a Buffer, wherever they are in the value", () => {
+  test("binary data is decoded as a Buffer, even inside arrays and objects", () => {
     const bytes = new Uint8Array([0, 1, 2, 3, 255]);
     const arrived = copyOf({
       buffer: Buffer.from([1, 2]),

@@ -28,7 +28,7 @@ describe("a call that sends a stream", () => {
     ["metadata that is too long", { metadata: "€".repeat(6_000) }],
   ] as [string, StreamOptions][];
 
-  test("a call that sends a stream rejects an invalid option with an error that names the option, and does not lock the source", async () => {
+  test("sending a stream with an invalid option fails with an error that names the option", async () => {
     const { world } = await both(2);
     for (const [name, options] of invalid) {
       const source = new Source(["x"]);
@@ -87,7 +87,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a call that sends a stream rejects a string in place of a list of connectionIds", async () => {
+  test("routeStreams() rejects if the connectionIds are a string instead of a list", async () => {
     const { world } = await both(2);
     const source = new Source(["x"]);
     const call = world.a.cluster.routeStreams("plain" as unknown as string[], source.readable);
@@ -112,7 +112,7 @@ describe("a call that sends a stream", () => {
   });
 
   test.each(PLACES)(
-    "deliverStream() ends with the outcome `timeout` if the caller aborts mid-stream, for a client %s",
+    "deliverStream() to a client %s ends with the outcome `timeout` if the caller aborts mid-stream",
     async (_, nodes) => {
       const { world, sdk } = await both(nodes);
       const controller = new AbortController();
@@ -131,7 +131,7 @@ describe("a call that sends a stream", () => {
     },
   );
 
-  test("the result of an aborted stream includes the chunks that a local client received just before the abort", async () => {
+  test("the result of an aborted stream counts every chunk that a local client has received", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();
@@ -148,7 +148,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("an aborted stream with delivery `message` reports the bytes that the node has buffered, although the client received nothing", async () => {
+  test("the result of an aborted stream with delivery `message` counts bytes that were buffered but never sent to the client", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();
@@ -163,7 +163,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a call that sends a stream ends at once when its signal is aborted, even while the call looks for the client, waits for the client to read, or waits for the client's confirmation", async () => {
+  test("aborting the signal ends a stream call at once, whatever the call is waiting for", async () => {
     const world = await StreamWorld.of(2);
     world.b.connect("stopped", 0);
     const sdk = world.b.connectSdk("sdk");

@@ -166,7 +166,7 @@ function creditBytesOnly(sdk: FakeSdk, world: StreamWorld, credited: (bytes: num
 }
 
 describe("a stream to a connection", () => {
-  test("a stream to an unknown connection ends with the outcome `not-found` without reading its source", async () => {
+  test("a stream to an unknown connection ends with the outcome `not-found` before any data is read", async () => {
     const { world } = await both(2);
     const source = new Source(zeros(100));
     const result = await world.run(world.a.cluster.deliverStream("nobody", source.readable));

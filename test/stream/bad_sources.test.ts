@@ -37,7 +37,7 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
     },
   );
 
-  test("a stream fails with `aborted` and the source's error when the source had failed before the call", async () => {
+  test("a stream fails with `aborted` if its source had already failed before the call", async () => {
     const { world } = await both(nodes);
     const failure = new Error("the disk broke");
     const readable = new ReadableStream<string>({ start: (controller) => controller.error(failure) });

@@ -48,7 +48,7 @@ describe("a Cutter for bytes", () => {
     );
   });
 
-  test("a Cutter returns a view of its input instead of a copy if one piece of the input contains the whole chunk", () => {
+  test("a Cutter does not copy a chunk that lies within a single input buffer", () => {
     const data = pattern(1_000);
     const chunks = new Cutter(400).push(data);
     expect(chunks.map(({ buffer, byteOffset }) => [buffer === data.buffer, byteOffset])).toEqual([

@@ -218,7 +218,7 @@ describe("openStream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream from openStream() fails for the client when the writer aborts, but the client does not get the reason", async () => {
+  test("when the writer aborts a stream from openStream(), the client gets an error without the writer's reason", async () => {
     const world = await StreamWorld.of(2);
     const sdk = world.b.connectSdk("sdk");
     await world.ready();
@@ -251,7 +251,7 @@ describe("openStream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream from openStream() ends with the outcome `timeout` when nothing is written for idleTimeoutMs, without an unhandled rejection", async () => {
+  test("a stream from openStream() ends with the outcome `timeout` when nothing is written for idleTimeoutMs", async () => {
     const world = await StreamWorld.of(2);
     const sdk = world.b.connectSdk("sdk");
     await world.ready();

@@ -98,7 +98,7 @@ describe("a stream to another node", () => {
 });
 
 describe("a stream from another node", () => {
-  test("a stream is aborted for SDK clients, and all its resources are released, when the caller's node crashes", async () => {
+  test("a stream is aborted and its resources are released when the sending node crashes", async () => {
     const world = await StreamWorld.of(2);
     const [plain, chunked] = [world.b.connect("plain"), world.b.connect("chunked")];
     const sdk = world.b.connectSdk("sdk");

@@ -117,7 +117,7 @@ describe.each(PLACES)("a stream to a slow client %s", (_, nodes) => {
     await world.expectNothingLeft();
   });
 
-  test("a stream to a slow client does not time out if the client's node was suspended for longer than stallTimeoutMs", async () => {
+  test("suspending the client's node for longer than stallTimeoutMs does not make a stream time out", async () => {
     const world = await StreamWorld.of(nodes, { peerTimeoutMs: 60_000 });
     const sdk = world.b.connectSdk("x");
     await world.ready();

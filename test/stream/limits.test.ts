@@ -6,7 +6,7 @@ import { parts, pattern, Source, StreamWorld, zeros } from "../support/stream_wo
 const MIB = 1_048_576;
 
 describe("a stream", () => {
-  test("a stream ends with the outcome `backpressure` if it and another stream together exceed the connection's budget", async () => {
+  test("a second stream ends with `backpressure` if the connection's budget has room for only one", async () => {
     const world = await StreamWorld.of(2, { messageBytesMax: 3 * MIB, connectionStreamBytesMax: 5 * MIB });
     const sink = world.b.connect("x", 10_000);
     await world.ready();
@@ -25,7 +25,7 @@ describe("a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream ends with the outcome `backpressure` if it and another stream together exceed the node's budget", async () => {
+  test("a second stream ends with `backpressure` if the node's budget has room for only one", async () => {
     const world = await StreamWorld.of(2, { clientBytesMax: 4 * MIB });
     for (const id of ["x", "y"]) world.b.connect(id, 10_000);
     const sdk = world.b.connectSdk("sdk");

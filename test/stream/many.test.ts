@@ -20,7 +20,7 @@ function outcomesOf(results: ReadonlyMap<string, { readonly outcome: string }>):
 }
 
 describe("a stream to many connections", () => {
-  test("a stream to many connections reads its source once, sends one copy to each node, and reaches plain and SDK clients", async () => {
+  test("a stream to many connections sends only one copy of its data to each node", async () => {
     const world = await StreamWorld.of(3);
     const nodes = [world.a, world.b, world.node(2)];
     const sinks = nodes.flatMap((node, at) => [0, 1, 2].map((index) => node.connect(`p${at}${index}`)));
@@ -51,7 +51,7 @@ describe("a stream to many connections", () => {
   });
 
   test("a stream reaches all of 1,000 connections although 500 of them move to another node while the stream opens", async () => {
-    // The link is slow, so node b's reply to the stream's opening frame arrives in several parts.
+    // The link is slow, so node b's reply to the `open` frame arrives in several parts.
     const faults = { latencyMs: 1, bytesPerSecond: 1_000_000 };
     const world = await StreamWorld.of(3, { hub: { packetBytesMax: 1_400, features: ["lossless"], faults } });
     const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
@@ -103,7 +103,7 @@ describe("a stream to many connections", () => {
     await world.expectNothingLeft();
   });
 
-  test("a stream to many connections continues for the other connections when one closes, cancels or is unknown", async () => {
+  test("when a stream fails for one of its connections, it continues for the others", async () => {
     const world = await StreamWorld.of(3);
     const good = [world.a.connect("good a", 5_000), world.b.connect("good b", 5_000)];
     const [closing, plain] = [world.b.connect("closing", 5_000), world.node(2).connect("plain", 5_000)];

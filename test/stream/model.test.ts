@@ -328,8 +328,8 @@ async function check({ seed, faults, clientBytesMax, steps }: World): Promise<vo
 
 function checkResults(simulation: Simulation, number: number, { step, whole, results }: Called): void {
   if (step.ending === "fails" || step.ending === "wrong-length") {
-    // A stream with a faulty source must never succeed. Usually the call rejects. It returns results only if
-    // the stream had already ended for another reason.
+    // A stream with a faulty source must never succeed. Usually the call rejects, and `results` is undefined.
+    // The call resolves only if the stream ended before the source failed.
     for (const { outcome } of results?.values() ?? []) {
       expect(["delivered", "acknowledged"].includes(outcome)).toBe(false);
     }

@@ -103,7 +103,7 @@ describe.each(PLACES)("to a client %s, from a source that pauses", (_, nodes) =>
     },
   );
 
-  test("a stream sends its last partial chunk while the source pauses, even if the client starts to read late", async () => {
+  test("a client that starts reading late gets a stream's partial chunk without waiting for the paused source", async () => {
     const world = await StreamWorld.of(nodes);
     const plain = world.b.connect("plain", 0);
     await world.ready();

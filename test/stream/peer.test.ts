@@ -159,7 +159,7 @@ function checksumOf(...payloads: Bytes[]): number {
 const dataFrame = (stream: number, payload: Uint8Array): Bytes => concatBytes(dataHead(stream), payload);
 
 describe("streams to a peer whose lane is full", () => {
-  test("streams to a peer whose lane is full wait until the lane accepts frames again, and keep the order of their frames", () => {
+  test("stream frames wait while the lane to the peer is full, and are then sent in order", () => {
     const fixture = new Fixture();
     const { session, peer } = fixture;
     const legs = [fixture.open(), fixture.open()];
@@ -293,7 +293,7 @@ describe("a caller that breaks the protocol", () => {
     return { fixture, sink, say: (frame: Bytes) => codeThrown(() => fixture.peer.fromCaller(frame)) };
   };
 
-  test("frames about streams that are not open, and streams opened in the wrong order, are rejected as malformed", () => {
+  test("a frame with an unexpected stream number is rejected as malformed", () => {
     const { say } = opened();
     expect(say(dataFrame(1, pattern(5)))).toBe("malformed");
     expect(say(encodeAbort(7, { code: "aborted", reason: "" }))).toBe("malformed");

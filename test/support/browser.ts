@@ -10,7 +10,7 @@ const START_MS_MAX = 30_000;
 export const withoutBrowser: boolean = process.env["FLOTILLA_WITHOUT_BROWSER"] === "1";
 
 const ARGS: readonly string[] = [
-  // Resolve only the host name elsewhere.test, so that neither pages nor the browser can reach the internet.
+  // Blocks all host names except localhost and elsewhere.test, so that the browser cannot reach the internet.
   "--host-resolver-rules=MAP elsewhere.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
   "--no-proxy-server",
   // In containers, tests run as root, and Chromium cannot start its sandbox as root. The browser needs none
@@ -31,8 +31,8 @@ export interface TestBrowser extends AsyncDisposable {
 }
 
 /**
- * Starts Chromium without a window: the program at CHROMIUM_PATH, or Debian's package, which `npm test`
- * installs. The browser exits when it is disposed, and also when this process ends or is killed.
+ * Starts headless Chromium. Uses CHROMIUM_PATH if it is set, and otherwise the Debian package that `npm test`
+ * installs. The browser exits when it is disposed or when this process dies.
  */
 export async function openBrowser(): Promise<TestBrowser> {
   const browser = await chromium.launch({

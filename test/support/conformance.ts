@@ -92,7 +92,10 @@ class Station implements TransportSink {
     this.transport.send(nodeId, PROVE, path);
   }
 
-  /** Whether exactly one path is open to each of `others`. Always true for transports without paths. */
+  /**
+   * Whether exactly one path is open to each of `others`. Always true if the transport lacks the feature
+   * `paths`.
+   */
   settled(others: readonly Station[]): boolean {
     if (!this.transport.features.has("paths")) return true;
     return others.every(({ nodeId }) => nodeId === this.nodeId || this.open.get(nodeId)?.size === 1);

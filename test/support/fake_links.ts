@@ -160,7 +160,7 @@ export class FakeNetwork {
   readonly faults: unknown[] = [];
   /** Returns the next frame's latency in milliseconds. Frames of one lane still arrive in order. */
   delayMs: () => number = () => 1;
-  /** The maximum number of bytes in flight per lane, for the messages and streams lanes. */
+  /** The maximum number of bytes in flight on each of the lanes `MESSAGES` and `STREAMS`. */
   laneBytes = 1_048_576;
   readonly #nodes = new Map<string, FakeLinks>();
 
@@ -174,7 +174,7 @@ export class FakeNetwork {
     return links;
   }
 
-  /** Starts a session between every two nodes that have none. */
+  /** Starts a session between each pair of nodes that is not connected yet. */
   joinAll(): void {
     const nodes = [...this.#nodes.keys()];
     for (const [index, one] of nodes.entries()) {
@@ -182,7 +182,10 @@ export class FakeNetwork {
     }
   }
 
-  /** Starts a session, unless one of the nodes has not yet noticed the end of the last one. */
+  /**
+   * Starts a session between two nodes. Does nothing if either node still considers their previous session
+   * open.
+   */
   join(oneId: string, anotherId: string): void {
     const [one, another] = [oneId, anotherId].map((id) => this.#nodes.get(id)) as [FakeLinks, FakeLinks];
     if (one.session(another.nodeId) !== undefined || another.session(one.nodeId) !== undefined) return;
@@ -201,8 +204,7 @@ export class FakeNetwork {
   }
 
   /**
-   * Ends a session. The other node notices this `laterMs` milliseconds later. Frames that it sends in the
-   * meantime are lost.
+   * Ends a session. The peer finds out `laterMs` milliseconds later. Until then, the peer's frames are lost.
    */
   end(session: FakeSession, reason: DownReason, laterMs: number): void {
     session.end(reason);

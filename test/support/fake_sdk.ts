@@ -91,7 +91,7 @@ export class FakeSdk extends FakeSink {
     this.#tellSoon();
   }
 
-  /** Acknowledges a message, and replies to a request with the same data. */
+  /** Sends an empty reply to a message. For any other request, echoes the request's data. */
   #reply({ number, topic, data }: RequestFrame): void {
     if (topic === TOPIC.message) this.messages.push(data);
     if (this.#reading) this.say(encodeReply(number, topic === TOPIC.message ? "" : data));

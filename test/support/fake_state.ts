@@ -7,7 +7,7 @@ import type {
 } from "../../src/raft/contract.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 
-/** A fake replicated map of one node: a Map with revisions. Does not implement leases and watching. */
+/** A fake `ReplicatedMap` that keeps its values in a local Map. Does not implement leases or `watch()`. */
 export class FakeState implements ReplicatedMap {
   /** If set, every call throws this error. */
   failure: Error | undefined;

@@ -61,7 +61,7 @@ export function shareNodeModules(clone: Folder): void {
   symlinkSync(join(ROOT, "node_modules"), join(clone.path, "node_modules"));
 }
 
-/** A program on a terminal, where every permission prompt is answered with yes. */
+/** A program that runs in a pseudo-terminal. Its permission prompts are automatically answered with yes. */
 export interface OnTerminal extends AsyncDisposable {
   /** The terminal's output so far. */
   readonly output: string;
@@ -168,8 +168,8 @@ for (const listener of [served, serving]) await listener.close();
 `;
 
 /**
- * Returns a sample program that imports several modules of the package, and prints the type of one export of
- * each.
+ * Returns a program that imports modules and prints the types of their exports. `modules` maps each import
+ * specifier to the name of the export to check.
  */
 export const programImportingAll = (modules: Readonly<Record<string, string>>): string =>
   `const printed = await Promise.all(${JSON.stringify(Object.entries(modules))}.map(

@@ -20,8 +20,8 @@ export function report(name: string, figures: Figures): void {
 }
 
 /**
- * Returns the first seed of a random test: `fixed` in `npm test`, so that its results are reproducible, and a
- * new seed in `npm run verify`, which records it. Set FLOTILLA_SEED to repeat a failed run.
+ * Returns the first seed of a random test. `npm test` uses `fixed`, so that results are reproducible. `npm
+ * run verify` uses a new seed and records it. Set FLOTILLA_SEED to repeat a failed run.
  */
 export function firstSeed(fixed: number): number {
   return Number(process.env["FLOTILLA_SEED"] ?? (full ? Date.now() % 1_000_000_000 : fixed));

@@ -60,7 +60,8 @@ const REDIS_MESH: MeshKind = {
 };
 
 /**
- * Tests that use this list must import `withoutBrokers` from support/redis.ts and, if it is true, skip the
- * entries with `isBroker`. That import also tells `npm test` that the test file needs Redis installed.
+ * The kinds of network that can connect the nodes of a test. Tests that use this list must import
+ * `withoutBrokers` from support/redis.ts and, if it is true, skip the entries with `isBroker`. That import
+ * also tells `npm test` that the test file needs Redis installed.
  */
 export const MESHES: readonly MeshKind[] = [WS_MESH, REDIS_MESH];

@@ -135,8 +135,8 @@ export class PathNetwork {
   }
 
   /**
-   * Creates a path between a node and an attacker who claims the nodeId `claimed`. The attacker connects to
-   * the node, or the node to the attacker if `lured` is true. Returns the attacker's end.
+   * Creates a path between a node and an attacker who claims the nodeId `claimed`. If `lured` is true, the
+   * node dials. Otherwise the attacker dials. Returns the attacker's end.
    */
   intrude(transport: PathTransport, claimed: string, lured = false): TestPath {
     const [opened, accepted] = lured ? this.#pair(claimed, "") : this.#pair("", claimed);

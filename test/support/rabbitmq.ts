@@ -16,11 +16,12 @@ const START_MS_MAX = 90_000;
 /** Debian's server script. The script on the PATH is not usable here: it switches to another system user. */
 const SERVER = "/usr/lib/rabbitmq/bin/rabbitmq-server";
 /**
- * Calls functions in a running Erlang VM. `rabbitmqctl` would take two seconds of processor time per call.
+ * A program that calls functions in a running Erlang VM. Used instead of `rabbitmqctl`, which takes two
+ * seconds of CPU time per call.
  */
 const CALL = "/usr/bin/erl_call";
 
-/** A server that only one test uses, so that test may stop it or inject faults. */
+/** A RabbitMQ server that belongs to a single test. The test may stop the server or inject faults. */
 export interface RabbitMq extends AsyncDisposable {
   readonly url: string;
   readonly server: ServerProcess;

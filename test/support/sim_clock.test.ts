@@ -81,7 +81,7 @@ describe("SimClock", () => {
     await expect(clock.advance(1)).rejects.toThrow("broken timer");
   });
 
-  test("views of a SimClock, one for each node, have their own wall clocks and share the monotonic time", async () => {
+  test("SimClock.withSkew() shifts the wall clock but not the monotonic clock", async () => {
     const clock = new SimClock({ epochMs: 1_000_000 });
     const ahead = clock.withSkew(60_000);
     await clock.advance(5);

@@ -35,8 +35,8 @@ export function filesUnder(places: readonly string[], endings: readonly string[]
 
 export interface Masked {
   /**
-   * The source with comments and the contents of strings replaced by spaces. Positions and lines stay the
-   * same.
+   * A copy of the source in which spaces replace all comments and string contents. Positions and lines stay
+   * the same.
    */
   readonly code: string;
   /** The comments alone, joined by newlines. */

@@ -1,10 +1,10 @@
 /**
- * The answer of a simulated language model. Tests use it to check that each word reaches the client without
- * being buffered.
+ * Simulates a language model that streams its answer word by word. Tests use it to check that words reach the
+ * client without being buffered.
  */
 import { until } from "./until.ts";
 
-/** How long `answer()` waits for the client to receive each of `WORDS`. */
+/** How long `answer()` waits for one word to reach the client. */
 const WORD_MS_MAX = 10_000;
 
 export const WORDS: string[] = "The sky is blue because air scatters blue light.".split(/(?<= )/);

@@ -139,7 +139,7 @@ describe("MemoryHub", () => {
     expect(await run()).toEqual(lines);
   });
 
-  test("setFaults changes the faults of running nodes, also for a single direction", async () => {
+  test("setFaults() can change the faults in one direction while the nodes are running", async () => {
     const { clock, hub, a, b, atA, atB } = await pair({ faults: {} });
     hub.setFaults({ lossProbability: 1 }, "a", "b");
     a.send("b", utf8("lost"));
@@ -187,7 +187,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atB.take()]).toEqual([["seen b"], ["seen a", "a: healed"]]);
   });
 
-  test("a node that starts during a partition sees only the nodes that were not passed to partition()", async () => {
+  test("a node that starts during a partition is on the same side as the nodes that partition() did not list", async () => {
     const { clock, hub, a, atA } = await pair({ faults: {} });
     hub.partition([["a"]]);
     const c = hub.transport("c");
@@ -198,7 +198,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atC.take()]).toEqual([[], ["seen b"]]);
   });
 
-  test("a lossless hub keeps packets in order when a new partition puts two separated nodes on the same side", async () => {
+  test("a lossless hub keeps packets in order when a second partition() call reconnects two nodes", async () => {
     const { clock, hub, a, atB } = await pair({ features: ["lossless"], faults: {} });
     hub.partition([["a"], ["b"]]);
     a.send("b", utf8("first"));

@@ -50,7 +50,7 @@ describe("parseNodeList", () => {
     }]);
   });
 
-  test("parseNodeList() merges entries with the same address, and keeps several addresses of one node", () => {
+  test("parseNodeList() merges entries by address, not by nodeId", () => {
     expect(parse("ws://h:1", "b@h:1", "ws://h:1/b", "ws://h:2/b")).toEqual([
       { nodeId: "b", url: "ws://h:1" },
       { nodeId: "b", url: "ws://h:2" },

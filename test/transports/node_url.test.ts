@@ -1,4 +1,4 @@
-/** Real nodes with one address for other nodes and another for clients. Outsiders try to connect, too. */
+/** Tests real nodes that have separate addresses for peers and for clients. */
 import { connect } from "node:tls";
 import { expect, test } from "bun:test";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
@@ -70,7 +70,7 @@ test("if `clusterPort` is set, nodes can connect only to `clusterPort`, and clie
   expect(a.cluster.publicUrl).toBe(`ws://127.0.0.1:${port}`);
 });
 
-test("nodes refuse outsiders who do not know the secret, and still accept other nodes", async () => {
+test("outsiders without the secret cannot keep a node from joining", async () => {
   await using a = await startNode("a", []);
   const heard: unknown[] = [];
   const address = `ws://127.0.0.1:${a.listener.port}`;

@@ -181,7 +181,7 @@ describe("WsTransport", () => {
     },
   );
 
-  test("a WsTransport keeps at most 128 sockets of unverified peers, and a genuine node can still join at that limit", async () => {
+  test("a genuine node can join a WsTransport that has reached its limit of 128 unverified sockets", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     let closed = 0;
@@ -241,7 +241,7 @@ describe("WsTransport", () => {
     expect(a.paths.get("z")?.size).toBe(0);
   });
 
-  test("a WsTransport uses the path that was confirmed and closes other paths to the same node", async () => {
+  test("once a path to a peer is confirmed, a WsTransport closes its other paths to that peer", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a");
     a.confirming = false;

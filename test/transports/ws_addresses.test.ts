@@ -4,7 +4,7 @@ import type { WsTransport } from "../../transports/ws.ts";
 import { origin, WsCluster } from "./ws_cluster.ts";
 
 describe("WsTransport", () => {
-  test("a WsTransport recognizes its own address under another name, and rarely dials it again", async () => {
+  test("a WsTransport rarely redials an address that has turned out to be its own", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("alias") }]);
     cluster.share("alias", [a.transport]);
@@ -55,7 +55,7 @@ describe("WsTransport", () => {
 
   test("a node finds its peers behind a load balancer, even if the balancer at first connects the node only to itself", async () => {
     const cluster = new WsCluster();
-    // All nodes announce the address that they share.
+    // Every node announces the load balancer's address as its own.
     const options = { advertise: origin("all") };
     const a = await cluster.node("a", [{ url: origin("all") }], options);
     const answering = [a.transport];
@@ -105,7 +105,7 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(() => a.joined("b", "c"), 8_000);
   });
 
-  test("listed() reports the nodeId for an unreachable address when a peer announces that address as its own", async () => {
+  test("listed() assigns an unreachable address to the peer that announces it", async () => {
     const cluster = new WsCluster();
     cluster.network.silence(origin("b"));
     const a = await cluster.node("a", [{ url: origin("b") }]);

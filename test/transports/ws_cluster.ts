@@ -57,7 +57,7 @@ export class WsCluster {
     });
   }
 
-  /** Opens a socket of an outsider, who has recorded a node's subprotocol but does not know the secret. */
+  /** Connects to a node as an outsider who replays a recorded subprotocol but does not know the secret. */
   async dial(nodeId: string, events: Partial<SocketEvents> = {}): Promise<Socket> {
     let socket: Socket | undefined;
     this.network.dialer(origin(nodeId), {
@@ -113,7 +113,9 @@ export class WsNode implements TransportSink {
     if (this.paths.get(nodeId)?.size === 0) this.proven.delete(nodeId);
   }
 
-  /** Whether exactly one path leads to each of these nodes, and that path is confirmed. */
+  /**
+   * Whether this node has exactly one connection to each of `nodeIds`, and has verified each peer's identity.
+   */
   joined(...nodeIds: string[]): boolean {
     return nodeIds.every((nodeId) => this.proven.has(nodeId) && this.paths.get(nodeId)?.size === 1);
   }

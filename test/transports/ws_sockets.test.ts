@@ -117,7 +117,7 @@ transportConformance("ws over real sockets", {
 });
 
 describe("WsTransport over real sockets", () => {
-  test("both ends recognize a loopback path as private and on the same machine", async () => {
+  test("both ends of a loopback path report it as `private` and `sameHost`", async () => {
     const servers = await Servers.open();
     const seen: string[] = [];
     for (const nodeId of ["a", "b"]) {

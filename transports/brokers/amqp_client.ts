@@ -60,8 +60,8 @@ export async function openAmqpClient(
 
     constructor(frameBytesMax: number) {
       super(virtualHost, user, password, "flotilla", undefined, frameBytesMax, HEARTBEAT_S);
-      // The package sets `frameMax` to the broker's frame size limit. A broker without a limit sends 0, which
-      // the package would treat as a literal size.
+      // The AMQP package sets `frameMax` to the broker's frame size limit. A broker sends 0 for "no limit",
+      // but the package would take that as 0 bytes.
       let frameMax = frameBytesMax;
       Object.defineProperty(this, "frameMax", {
         get: () => frameMax,

@@ -8,7 +8,7 @@ export interface BrokerEvents {
    * the call.
    */
   message(channel: string, message: Uint8Array): void;
-  /** The connection no longer works. May be called several times, and before `open()` has resolved. */
+  /** Called when the connection fails. May be called more than once, even before `open()` has resolved. */
   lost(reason: string): void;
 }
 
@@ -57,7 +57,7 @@ export interface Broker {
   open(channels: readonly string[], events: BrokerEvents, signal: AbortSignal): Promise<BrokerConnection>;
 }
 
-/** The maximum number of bytes that a broker message adds to its packet. */
+/** A broker message is at most this many bytes longer than the packet that it carries. */
 export const MESSAGE_OVERHEAD_BYTES_MAX = 256;
 
 /** Limits for a broker that is close to the nodes and does not charge for messages. */

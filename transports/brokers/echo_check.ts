@@ -15,8 +15,8 @@ export type SendEcho = (channel: string, settled: () => void) => void;
 interface ChannelState {
   receivedAt: number;
   /**
-   * How long the channel may be silent before this node sends an echo. The time is randomized, so on a shared
-   * channel the first node's echo usually ends the silence before the other nodes send theirs.
+   * How long the channel may be silent before this node sends an echo. The time is randomized, so that
+   * usually only one of the nodes on a shared channel has to send an echo.
    */
   silenceMs: number;
   /**

@@ -19,7 +19,7 @@ export const ADDRESS_BYTES = 16;
 export const HEADER_BYTES: number = 1 + ADDRESS_BYTES;
 export const INSTANCE_BYTES = 8;
 const NONCE_BYTES = 12;
-/** The flag bits of an introduction; see `Introduction.asks` and `Introduction.packet`. */
+/** The flag bits of an encoded `Introduction`: whether it asks for a reply, and whether it has a packet. */
 const ASKS = 1;
 const HAS_PACKET = 2;
 
@@ -28,7 +28,7 @@ export interface Introduction {
   readonly nodeId: string;
   /** A random id of the sender's transport. Distinguishes two processes that use the same nodeId. */
   readonly instance: Bytes;
-  /** Whether the receivers should introduce themselves in return. */
+  /** Whether each receiver should reply with its own introduction. */
   readonly asks: boolean;
   /** An optional link-layer packet that travels in the same broker message. */
   readonly packet?: Bytes | undefined;
@@ -44,8 +44,8 @@ export class BrokerKeys {
   }
 
   /**
-   * The keys do not depend on the link protocol version. Nodes with different versions can therefore find
-   * each other and log the mismatch.
+   * Derives the keys from the cluster's name and secret. The keys do not depend on the link protocol version,
+   * so nodes with different versions can find each other and log the mismatch.
    */
   static async derive(clusterName: string, secret: string): Promise<BrokerKeys> {
     const bits = await derivedBits(clusterName, secret, "notes on a broker");
@@ -65,10 +65,7 @@ export class BrokerKeys {
     return channelOf(await this.#name("discovery"));
   }
 
-  /**
-   * Encrypts an `Introduction`, with which a node announces itself, using AES-GCM. Returns the message to
-   * publish.
-   */
+  /** Encrypts a node's `Introduction` with AES-GCM. Returns the message to publish. */
   async encryptIntroduction(sender: Bytes, introduction: Introduction, random: Random): Promise<Bytes> {
     const { nodeId, instance, asks, packet } = introduction;
     const header = headerOf(KIND.introduction, sender);

@@ -36,8 +36,7 @@ export class BrokerPeers {
     if (this.#nodeIds.size <= PEERS_MAX) return;
     for (const [oldChannel, oldNodeId] of this.#nodeIds) {
       this.#nodeIds.delete(oldChannel);
-      // A node gets a new channel when it changes its secret. If `#channels` already maps `oldNodeId` to a
-      // new channel, that entry must stay.
+      // The node may have changed its secret, and thereby its channel. Keeps the entry for the new channel.
       if (this.#channels.get(oldNodeId) === oldChannel) this.#channels.delete(oldNodeId);
       break;
     }

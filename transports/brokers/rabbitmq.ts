@@ -91,7 +91,7 @@ function decoded(text: string): string {
   }
 }
 
-/** The error message omits the URL, which may include a password. */
+/** Returns the error for an invalid URL. The message omits the URL, which may include a password. */
 function invalidUrl(why: string): FlotillaError {
   return new FlotillaError("invalid-option", `rabbitMQConnectionString ${why}`);
 }

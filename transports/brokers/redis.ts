@@ -13,9 +13,9 @@ const FORMS = "redis://host:port, rediss://host:port or https://:TOKEN@host";
 
 export interface RedisTransportOptions extends BrokerOptions {
   /**
-   * `redis://` or `rediss://` (TLS). For Redis over HTTP: `https://:TOKEN@host`, or `http://:TOKEN@127.0.0.1`
-   * on this machine. Use HTTP on all nodes or on none of them, because HTTP nodes encode their messages
-   * differently.
+   * The URL of the Redis server: `redis://`, or `rediss://` for TLS. For Redis over HTTP, use
+   * `https://:TOKEN@host` (or `http://:TOKEN@127.0.0.1` for a local server). Use HTTP on all nodes or on
+   * none, because messages are encoded differently over HTTP.
    */
   readonly url: string;
 }

@@ -10,13 +10,16 @@ import { loadUpstash, type UpstashModule } from "../../src/lib/upstash.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 import { readEvents } from "./sse.ts";
 
-/** Limits for one request. Providers accept about a megabyte and a thousand commands. */
+/**
+ * The limits for one HTTP request. Hosted Redis services accept about a megabyte and a thousand commands per
+ * request.
+ */
 const REQUEST_LENGTH_MAX = 786_432;
 const REQUEST_COMMANDS_MAX = 512;
 const REASON_LENGTH_MAX = 200;
 
 export interface HttpEndpoint {
-  /** `https://host`, or `http://host` on this machine, without a trailing slash. */
+  /** `https://host`, without a trailing slash. `http:` is allowed only if the host is this machine. */
   readonly origin: string;
   readonly token: string;
 }

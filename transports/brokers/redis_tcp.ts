@@ -89,8 +89,8 @@ export async function openRedisTcp(
 }
 
 /**
- * Describes why a connection was lost. The client library fails with a TypeError when Redis refuses the
- * connection, so that error gets a clearer message.
+ * Describes why a connection was lost. A TypeError from the client library means that Redis refused the
+ * connection.
  */
 function whyLost(error: unknown): string {
   return error instanceof TypeError

@@ -38,12 +38,12 @@ import { RateLimitByKey } from "./rate_limit.ts";
  */
 const DECRYPTIONS_PER_SECOND_MAX = 1_024;
 /**
- * In one second, a node introduces itself directly to at most this many other nodes, and to each of them at
- * most `ANSWERS_EACH_MAX` times.
+ * The maximum number of nodes that this node answers with an introduction per second. Each of them gets
+ * at most `ANSWERS_EACH_MAX` answers per second.
  */
 const ANSWERED_PER_SECOND_MAX = 256;
 const ANSWERS_EACH_MAX = 4;
-/** How long the other nodes may take to answer this node's first introduction. */
+/** How long this node waits for answers after it first announces itself through the broker. */
 const DISCOVERY_MS_MAX = 500;
 /**
  * The margin for late answers during discovery. If the first peer answers after t ms, this node waits at most
@@ -61,11 +61,11 @@ export type BrokerDrop =
   | "unknown-sender"
   | "malformed"
   | "too-large"
-  /** An introduction that was not encrypted by a node of this cluster. */
+  /** An introduction (a node's discovery message) that was not encrypted with this cluster's key. */
   | "forged"
   /** An introduction that was dropped unread, because the node had reached `DECRYPTIONS_PER_SECOND_MAX`. */
   | "flood"
-  /** An introduction or packet from another process that uses this node's id. */
+  /** A message from another process that uses this node's nodeId. */
   | "own-id";
 
 export interface BrokerOptions {
@@ -84,10 +84,7 @@ export interface BrokerOptions {
 export interface Brokers {
   /** The transport's name, for logs and stats. */
   readonly name: string;
-  /**
-   * The broker for the discovery channel. Nodes that already know each other do not need it to exchange
-   * packets.
-   */
+  /** The broker through which nodes find each other. May be the same broker as `carries`. */
   readonly discovers: Broker;
   /** The broker for messages addressed to a single node. */
   readonly carries: Broker;
@@ -102,8 +99,8 @@ interface Identity {
   /** The header of this node's packets. */
   readonly packetHeader: Bytes;
   /**
-   * This node's two encrypted introductions: `question` asks receivers to introduce themselves, `answer` does
-   * not.
+   * The encrypted messages with which this node introduces itself to other nodes. Only `question` asks them
+   * to introduce themselves in return.
    */
   readonly question: Bytes;
   readonly answer: Bytes;
@@ -152,10 +149,13 @@ export class BrokerTransport implements ClusterTransport {
    * When this node first announced itself to other nodes through the broker, in `Clock.now()` milliseconds.
    */
   #introducedAt: number | undefined;
-  /** When discovery ends. By then, all running nodes should have answered this node's first introduction. */
+  /**
+   * The time at which discovery ends. By then, all running nodes should have answered this node's first
+   * announcement.
+   */
   #discoveredAt = Infinity;
 
-  /** @throws FlotillaError `invalid-option` without a secret, unless `dev` is set. */
+  /** @throws FlotillaError `invalid-option` if neither `secret` nor `dev` is set. */
   constructor(brokers: Brokers, options: BrokerOptions, context: TransportContext) {
     if (!options.secret && !options.dev) {
       throw new FlotillaError(
@@ -299,8 +299,7 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   #introduceSelf({ discoveryChannel, question, answer }: Identity): void {
-    // With two brokers, waits until both are connected. Peers answer the introduction, and this node would
-    // miss answers that are sent through a broker to which it is not connected yet.
+    // Waits until all brokers are connected. Otherwise, this node could miss the peers' answers.
     if (![...this.#connections].every(({ isOpen }) => isOpen)) return;
     // Asks the other nodes to introduce themselves only if this node knows none of them. After a reconnect,
     // it usually knows them already.

@@ -63,7 +63,9 @@ export function enterJoint(
   return draft.done();
 }
 
-/** Leaves a joint configuration for C(new). Members of `learnersNext` become learners. */
+/**
+ * Switches from a joint configuration to the new configuration. Members of `learnersNext` become learners.
+ */
 export function leaveJoint(current: Configuration): ChangeResult {
   if (!isJoint(current)) return { refused: "can't leave a non-joint config" };
   const draft = new Draft(current);

@@ -23,7 +23,7 @@ export function tickElection(raft: Raft): void {
   if (raft.electionElapsed < raft.electionTimeout) return;
   raft.electionElapsed = 0;
   if (raft.promotable) hup(raft, raft.options.preVote ? "pre-vote" : "vote");
-  // A member that cannot campaign, such as a learner, only forgets its leader.
+  // A member that cannot start an election, such as a learner, forgets its leader and keeps waiting.
   else raft.lead = NO_ID;
 }
 
@@ -37,8 +37,8 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
   const commitTerm = raft.log.term(commit) ?? 0;
   const type = pre ? "pre-vote" : "vote", transfer = campaign === "transfer";
   for (const to of voterIds(raft.tracker.configuration.voters)) {
-    // This member's own vote counts only after it is stored, so that a crash cannot make it vote twice
-    // (thesis, 3.8).
+    // This member counts its own vote only after storing it. Otherwise the member could crash and vote again
+    // in the same term (thesis, 3.8).
     if (to === from) {
       raft.send({ type: `${type}-response`, from, to, term, reject: false, commit: 0, commitTerm: 0 });
     } else raft.send({ type, from, to, term, index, logTerm, transfer, commit, commitTerm });
@@ -100,8 +100,8 @@ export function learnCommit(raft: Raft, { commit, commitTerm }: VoteMessage | Vo
 }
 
 /**
- * Counts a vote. Ignores pre-votes that arrive during the election itself, and votes of an earlier election
- * that arrive during a pre-vote.
+ * Counts a vote or a pre-vote. A candidate ignores late pre-votes, and a pre-candidate ignores votes from an
+ * earlier election.
  */
 export function handleVoteResponse(raft: Raft, message: VoteResponse): StepResult {
   const pre = raft.role === "pre-candidate";

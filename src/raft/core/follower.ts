@@ -37,8 +37,8 @@ export function stepFollower(raft: Raft, message: Message): StepResult {
       return "taken";
     case "read-index":
       if (raft.lead === NO_ID) return "no-leader";
-      // Does not forward the request of another member: the leader would send the answer to this member, not
-      // to the one that asked.
+      // A follower forwards only its own read requests, because the leader answers the member that forwarded
+      // the request.
       if (message.from !== raft.id) return "ignored";
       raft.send({ ...message, to: raft.lead });
       return "taken";
@@ -104,8 +104,8 @@ function handleAppend(raft: Raft, message: AppendMessage): StepResult {
     acknowledge(raft, message, last);
     return "taken";
   }
-  // The leader's entries up to `index` all have a term of at most `logTerm`. So if this follower has entries
-  // with higher terms in that range, they cannot match. The hint lets the leader skip them when it retries.
+  // Up to `index`, the leader has no entry with a term above `logTerm`. So the hint skips this follower's
+  // entries with higher terms, which cannot match.
   const { index: hint, term: hintTerm } = raft.log.lastNotAfter(Math.min(index, raft.log.lastIndex), logTerm);
   raft.send({
     type: "append-response",

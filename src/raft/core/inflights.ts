@@ -21,8 +21,8 @@ export class Inflights {
   }
 
   /**
-   * Whether the message limit or the byte limit is reached. If so, no further message may be sent. The size
-   * of the next message is not checked, so even a message larger than the byte limit can be sent.
+   * Whether the messages in flight have reached the count limit or the byte limit. Until they do, a message
+   * of any size may be sent.
    */
   get full(): boolean {
     return this.#sent.size >= this.#messagesMax || this.#bytes >= this.#bytesMax;

@@ -111,13 +111,14 @@ function handleAppendResponse(raft: Raft, progress: Progress, message: AppendRes
     return;
   }
   if (message.index > raft.log.lastIndex) return;
-  // An acknowledgement ends the `probe` state even if it only confirms the current `match`.
+  // An acknowledgement ends the `probe` state even if it does not advance `match`, but only repeats it.
   const relevant = progress.maybeUpdate(message.index) ||
     (progress.match === message.index && progress.state === "probe");
   if (!relevant) return;
   if (progress.state === "replicate") progress.inflights.freeTo(message.index);
   else if (progress.state === "probe") progress.becomeReplicate();
-  // Resumes replication to a follower in state `snapshot` if the next entry it needs has not been compacted.
+  // The follower is in state `snapshot`. Replication resumes if the follower's next entry has not been
+  // compacted.
   else if (progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
   if (maybeCommit(raft)) {
     releaseReads(raft);
@@ -150,7 +151,7 @@ export function transferLeader(raft: Raft, transferee: RaftId): StepResult {
     leaveJointIfDue(raft);
     return "ignored";
   }
-  // The transfer may take one election timeout, starting now.
+  // The transfer must finish within one election timeout from now.
   raft.electionElapsed = 0;
   raft.transferee = transferee;
   if (progress.match === raft.log.lastIndex) sendTimeoutNow(raft, transferee);

@@ -50,8 +50,8 @@ export class RaftLog {
   }
 
   /**
-   * The term of the entry at `index`, which may be from `firstIndex - 1` to `lastIndex`; undefined for any
-   * other index.
+   * Returns the term of the entry at `index`, or undefined if `index` is below `firstIndex - 1` or above
+   * `lastIndex`.
    */
   term(index: number): number | undefined {
     const unstable = this.unstable.term(index);
@@ -105,8 +105,8 @@ export class RaftLog {
     entries: readonly Entry[],
   ): number | undefined {
     if (!this.matches(index, term)) return undefined;
-    // Writes only from the first entry that is missing or conflicts. Without a conflict, nothing is
-    // truncated, because a delayed append must not shorten the log.
+    // Skips the entries that the log already has. Rewriting them would truncate the log, so a delayed append
+    // could delete newer entries.
     const fresh = entries.findIndex((entry) => !this.matches(entry.index, entry.term));
     if (fresh >= 0) this.append(fresh === 0 ? entries : entries.slice(fresh));
     const last = index + entries.length;
@@ -172,14 +172,14 @@ export class RaftLog {
     if (last === undefined) return;
     this.#applying = last.index;
     this.#applyingBytes += entryBytesOf(entries);
-    // Stops handing out entries to apply when the byte limit is reached. If `entries` ends before the commit
-    // index, the next entry did not fit, which also counts as reaching the limit.
+    // Pauses applying at the byte limit. If `entries` ends before the commit index, the limit has cut the
+    // batch short.
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax || last.index < this.committed;
   }
 
   /**
-   * Records that the state machine has applied everything up to `index`. `bytes`: the size of the entries
-   * that are now applied.
+   * Records that the state machine has applied everything up to `index`. `bytes` is the size of the newly
+   * applied entries.
    */
   appliedTo(index: number, bytes: number): void {
     this.#applied = Math.max(this.#applied, Math.min(index, this.committed));

@@ -10,8 +10,8 @@ import { type ConfChange, type ConfState, NO_ID, type Snapshot } from "./types.t
 export const LEAVE_JOINT: ConfChange = { transition: "auto", steps: [], context: new Uint8Array() };
 
 /**
- * Puts a committed change into force and returns the resulting configuration. An invalid change has no
- * effect: every member applies it to the same configuration, so all of them skip it.
+ * Applies a committed configuration change and returns the resulting configuration. Skips an invalid change.
+ * Skipping is safe, because all members validate the change against the same configuration.
  */
 export function applyConfChange(raft: Raft, change: ConfChange): ConfState {
   const result = changeConfiguration(raft.tracker.configuration, change);
@@ -76,7 +76,7 @@ function switchTo(raft: Raft, changed: Changed): void {
     return;
   }
   if (!raft.tracker.isVoter(raft.id)) {
-    // A removed leader leads until its removal is committed, and then steps down (thesis, 4.2.2).
+    // A leader that is being removed steps down only after the removal is committed (thesis, 4.2.2).
     if (raft.options.stepDownOnRemoval) raft.becomeFollower(raft.term, NO_ID);
     return;
   }

@@ -74,7 +74,7 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Stores a snapshot that this node's state machine made, and keeps the log. Returns false if the snapshot
+   * Stores a snapshot of this node's state machine. Does not compact the log. Returns false if the snapshot
    * is not newer than the stored one, or if the entry at `index` is not in the log.
    */
   createSnapshot(index: number, confState: ConfState, data: Uint8Array): boolean {

@@ -75,7 +75,7 @@ export function areSoundProposals(proposals: readonly Proposal[]): boolean {
     proposals.every((proposal) => proposal.type === "normal" || isSoundChange(proposal.change));
 }
 
-/** Whether the change is well formed. Whether it is allowed depends on the current configuration. */
+/** Whether the change is well formed. Does not check it against the current configuration. */
 export function isSoundChange({ transition, steps }: ConfChange): boolean {
   return TRANSITIONS.has(transition) && steps.length <= CONF_STEPS_MAX &&
     steps.every(({ operation, id }) => OPERATIONS.has(operation) && (id === 0 || isMember(id)));

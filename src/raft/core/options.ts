@@ -42,8 +42,8 @@ export interface RaftOptions {
   /** Maximum number of reads that wait for a quorum. Further ones get the result `full`. Default 4,096. */
   readonly readsMax?: number;
   /**
-   * Whether a candidate first asks the other members if it could win, and only then raises its term (thesis,
-   * 9.6). Default true.
+   * Enables Pre-Vote (thesis, 9.6): a candidate checks that it could win an election before it raises its
+   * term. Default true.
    */
   readonly preVote?: boolean;
   /**

@@ -3,7 +3,10 @@ import type { RaftId } from "./types.ts";
 
 export type Voters = ReadonlySet<RaftId>;
 
-/** `outgoing` is empty unless the configuration is joint. */
+/**
+ * The voters of a configuration. `outgoing` holds the old voters of a joint configuration, and is otherwise
+ * empty.
+ */
 export interface JointVoters {
   readonly incoming: Voters;
   readonly outgoing: Voters;

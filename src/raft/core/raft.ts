@@ -48,9 +48,9 @@ export class Raft {
   /** Value of `electionElapsed` at which this member campaigns. */
   electionTimeout = 0;
   /**
-   * If leases are enabled: before this tick, this member must neither vote nor campaign, not even in a higher
-   * term. The leader's lease depends on this promise. After a restart, the promise holds for one election
-   * timeout, because the member does not know when it last received a message from a leader.
+   * The tick until which this member neither votes nor campaigns, not even in a higher term. This protects
+   * the leader's lease, and applies only if leases are enabled. A restarted member waits one full election
+   * timeout, because it does not know when it last heard from a leader.
    */
   #loyalUntil = 0;
   messages: Message[] = [];
@@ -107,8 +107,8 @@ export class Raft {
   }
 
   /**
-   * Whether this member must not vote now, because a leader may still hold a lease. With a lease, the leader
-   * answers reads without asking the other members (thesis, 6.4.1).
+   * True while a leader may still hold a read lease (thesis, 6.4.1). This member must not vote during that
+   * time.
    */
   get upholdsLease(): boolean {
     return this.options.leaseTicks > 0 && this.now < this.#loyalUntil;
@@ -125,7 +125,7 @@ export class Raft {
     return { term: this.term, vote: this.vote, commit: this.log.committed };
   }
 
-  /** Queues `message`. It is delivered as part of processing the next `Ready`. */
+  /** Queues `message` until the next `Ready` is processed. */
   send(message: Message): void {
     if (message.to === this.id) this.toSelf.push(message);
     else if (promisesStorage(message)) this.answers.push(message);

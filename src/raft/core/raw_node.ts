@@ -44,9 +44,9 @@ export class RawNode {
   constructor(options: RaftOptions) {
     this.#raft = new Raft(resolveRaftOptions(options));
     this.#softState = this.#currentSoftState();
-    // After a crash, the log may imply a higher term or commit index than the stored hard state has.
-    // `#hardState` starts with the stored values, so the first `Ready` reports the higher ones as a change.
-    // They are then persisted before any message is sent or any configuration is applied.
+    // After a crash, the term or commit index recovered from the log may be ahead of the stored hard state.
+    // `#hardState` starts as the stored state, so that the first `Ready` reports the difference. The
+    // recovered values are thus persisted before any message is sent or any configuration is applied.
     const { log, hardState } = this.#raft;
     const untouched = log.lastIndex < log.firstIndex ? hardState : INITIAL_HARD_STATE;
     this.#hardState = options.storage.initialState().hardState ?? untouched;
@@ -134,8 +134,8 @@ export class RawNode {
   }
 
   /**
-   * Reports that a message to `id` was lost. The leader then sends single appends to find out which entries
-   * `id` has.
+   * Reports that a message to `id` was lost. The leader then sends one append at a time until it knows which
+   * entries `id` has.
    */
   reportUnreachable(id: RaftId): void {
     const progress = this.#leaderProgress(id);

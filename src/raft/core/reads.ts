@@ -1,6 +1,7 @@
 /**
- * Rounds of heartbeats. If a quorum answers a round, this node was still the leader when the round started.
- * Reads wait for that proof (thesis, 6.4), unless a lease makes a recent proof sufficient (thesis, 6.4.1).
+ * Confirms leadership for linearizable reads. If a quorum answers a round of heartbeats, this node was still
+ * the leader when the round started. A read waits for that confirmation (thesis, 6.4), unless the leader
+ * holds a lease (thesis, 6.4.1).
  */
 import { Deque } from "../../lib/deque.ts";
 import { jointIndex, type JointVoters } from "./quorum.ts";
@@ -69,7 +70,7 @@ export class ReadRounds {
     this.#open.pushBack({ ...read, index, round: this.#round });
   }
 
-  /** Records that a member answered `round`. Ignores a round that was never started. */
+  /** Records that a member answered the heartbeat round `round`. Ignores a round that was never started. */
   acknowledge(from: RaftId, round: number): void {
     if (round <= this.#round && round > (this.#acks.get(from) ?? 0)) this.#acks.set(from, round);
   }
@@ -89,7 +90,9 @@ export class ReadRounds {
     return taken;
   }
 
-  /** The start, in ticks, of the latest round that a quorum has answered; undefined if there is none. */
+  /**
+   * Finds the latest heartbeat round that a quorum has answered, if any, and returns its start time in ticks.
+   */
   leaseStart(voters: JointVoters): number | undefined {
     const confirmed = this.#confirmedRound(voters);
     let start = this.#starts.front();

@@ -3,11 +3,11 @@ import type { Configuration } from "./configuration.ts";
 import type { Entry, HardState, Message, RaftId, ReadState, Snapshot, SoftState } from "./types.ts";
 
 /**
- * The work that is due. The code that runs the core must do it in this order:
- * - Persist `snapshot`, then `entries`, then `hardState`. `entries` replace all stored entries from the index
- *   of the first new entry on.
- * - Apply `snapshot` or `committedEntries`. Call `applyConfChange()` for each configuration change among
- *   them.
+ * A batch of work that the Raft core hands to its caller. The caller must take these steps in order:
+ * - Persist `snapshot`, then `entries`, then `hardState`. `entries` replace all stored entries at or after
+ *   the index of `entries[0]`.
+ * - Apply `snapshot` or `committedEntries`. Call `applyConfChange()` for each configuration change in
+ *   `committedEntries`.
  * - Send `messages` and answer `readStates`.
  * - Call `advance()`.
  *
@@ -16,7 +16,7 @@ import type { Entry, HardState, Message, RaftId, ReadState, Snapshot, SoftState 
  * written.
  */
 export interface Ready {
-  /** The leader and this member's role; undefined if neither has changed. They are not persisted. */
+  /** This member's role and the current leader; undefined if neither has changed. Not persisted. */
   readonly softState: SoftState | undefined;
   readonly hardState: HardState | undefined;
   readonly snapshot: Snapshot | undefined;

@@ -1,6 +1,6 @@
 /**
- * Sizes of entries, as counted against limits. They are the sizes in etcd's protobuf encoding, so that a
- * limit means the same here as in etcd. On the wire, entries have another encoding.
+ * Computes the sizes of log entries for checks against size limits. The sizes are those of etcd's protobuf
+ * encoding, not of Flotilla's wire format, so that a limit means the same as in etcd.
  */
 import type { ConfChange, Entry, Proposal } from "./types.ts";
 

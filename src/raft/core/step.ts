@@ -38,8 +38,7 @@ function meetHigherTerm(raft: Raft, message: Message): boolean {
   switch (type) {
     case "vote":
     case "pre-vote":
-      // While a leader is alive, other candidates are ignored (thesis, 4.2.3), unless the leader itself asked
-      // for this election.
+      // Ignores vote requests while the leader is alive (thesis, 4.2.3), except during a leadership transfer.
       if (raft.hasLiveLeader && !message.transfer) return false;
       // A pre-vote does not raise the term, because the election in the new term has not begun yet.
       if (type === "vote") raft.becomeFollower(term, NO_ID);
@@ -61,8 +60,8 @@ function meetHigherTerm(raft: Raft, message: Message): boolean {
 }
 
 /**
- * Handles a message of a lower term, which is stale (paper, 5.1). Leaders and pre-candidates get an answer,
- * because they would otherwise never learn of the higher term.
+ * Handles a stale message from a lower term (paper, 5.1). Replies if the sender is a leader or a
+ * pre-candidate, because such a sender would otherwise never learn of the higher term.
  */
 function meetLowerTerm(raft: Raft, { type, from }: Message): StepResult {
   const { id, term, options } = raft;

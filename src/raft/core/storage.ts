@@ -10,14 +10,14 @@ import type { ConfState, Entry, HardState, Snapshot } from "./types.ts";
  * entries.
  */
 export interface Storage {
-  /** The hard state and configuration stored last. `hardState` is undefined if none was ever stored. */
+  /** Returns the stored hard state and configuration. `hardState` is undefined if none was ever stored. */
   initialState(): { readonly hardState: HardState | undefined; readonly confState: ConfState };
   /** Index of the first stored entry. With no entries: the index after the snapshot. */
   firstIndex(): number;
   lastIndex(): number;
   /**
-   * The term of the entry at `index`, which may be from `firstIndex() - 1` to `lastIndex()`; undefined for
-   * any other index.
+   * Returns the term of the entry at `index`, or undefined if `index` is below `firstIndex() - 1` or above
+   * `lastIndex()`.
    */
   term(index: number): number | undefined;
   /**

@@ -31,12 +31,11 @@ export interface ConfStep {
 }
 
 /**
- * A change of the cluster's membership (thesis, 4.3). `transition` decides whether it passes through a joint
- * configuration:
- * - `auto`: only if there is more than one step; the leader then ends the joint configuration automatically.
- *   An `auto` change without steps ends the current joint configuration.
- * - `implicit`: always; the leader ends the joint configuration automatically.
- * - `explicit`: always; the application must end it by proposing an `auto` change without steps.
+ * A change of the cluster's membership (thesis, 4.3). The values of `transition`:
+ * - `implicit`: enters a joint configuration, which the leader ends automatically.
+ * - `explicit`: enters a joint configuration, which the application must end.
+ * - `auto`: a change with one step is applied directly. A change with several steps works like `implicit`. A
+ *   change without steps ends the current joint configuration.
  */
 export interface ConfChange {
   readonly transition: "auto" | "implicit" | "explicit";
@@ -173,8 +172,8 @@ export interface VoteResponse extends Envelope {
   readonly type: "vote-response" | "pre-vote-response";
   readonly reject: boolean;
   /**
-   * The responder's commit index and the term of the entry at that index. Both are 0 unless the responder
-   * refuses the vote and is itself ineligible to become leader.
+   * The responder's commit index and the term of the entry at that index. A responder sets them only if it
+   * cannot become leader and refuses the vote. Otherwise both are 0.
    */
   readonly commit: number;
   readonly commitTerm: number;

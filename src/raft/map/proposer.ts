@@ -27,7 +27,7 @@ interface Pending {
   readonly sequence: number;
   readonly wait: Wait<Result>;
   readonly bytes: number;
-  /** The command, encoded for `session`. */
+  /** The encoded command. The encoding includes the session id in `session`. */
   payload: Bytes;
   session: number;
   /**
@@ -68,8 +68,8 @@ export class Proposer {
     const sequence = this.#sequence + 1, session = this.#session;
     const payload = this.#encode(sequence, command);
     const [oldest = sequence] = this.#pending.keys();
-    // The replicated state keeps only the latest results of each session. One more command could evict a
-    // result that this node has not received yet.
+    // The replicated state keeps only the latest results of each session. Refuses the new command if its
+    // result could evict the result of the oldest pending command.
     if (sequence - oldest >= RESULTS_PER_SESSION_MAX) {
       throw this.#waits.error(
         "backpressure",
@@ -103,7 +103,7 @@ export class Proposer {
     return await wait.promise;
   }
 
-  /** Proposes the new commands. */
+  /** Proposes the queued commands. */
   flush(): void {
     if (this.#pending.size === 0) return;
     if (this.#sessionState !== "open") return this.#open(-Infinity);

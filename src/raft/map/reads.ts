@@ -56,7 +56,7 @@ export class Reads {
     await read.promise;
   }
 
-  /** Asks the leader for its commit index, once for all new reads. */
+  /** Asks the leader for its commit index. All new reads share this one request. */
   flush(): void {
     const reads = this.#fresh.filter(({ open }) => open);
     this.#fresh = reads;
@@ -65,7 +65,7 @@ export class Reads {
     this.#asked.set(this.#lastContext, { reads, askedAt: this.#context.clock.now() });
   }
 
-  /** Asks the new leader again, because the requests to the old one may be lost. */
+  /** Resends all unanswered read requests to the new leader. */
   leaderChanged(): void {
     for (const round of this.#asked.values()) round.askedAt = -Infinity;
     this.retry(0);
@@ -98,7 +98,8 @@ export class Reads {
   }
 
   /**
-   * Answers the reads whose index this node has applied. To be called after each batch of applied entries.
+   * Resolves each pending read once this node has applied the log up to its read index. Must be called after
+   * each batch of applied entries.
    */
   applied(): void {
     if (this.#confirmed.length === 0) return;
@@ -108,7 +109,7 @@ export class Reads {
     for (const { reads } of due) for (const read of reads) read.resolve();
   }
 
-  /** Rejects all reads, because this node has left its cluster. */
+  /** Rejects all pending reads. Called when this node has left its cluster. */
   reset(reason: string): void {
     this.#waits.endAll(this.#waits.error("no-leader", reason));
     this.#asked.clear();

@@ -37,9 +37,9 @@ const WATCH_RULES: OptionRules<Omit<WatchOptions, "signal">> = {
 
 export interface MapContext {
   /**
-   * Identifies this node as the holder of its leases, unless a call names another holder. The value changes
-   * with each restart, so that the node does not inherit the lease of an earlier run, whose work may still be
-   * in progress.
+   * The default holder of the leases that this node acquires. The value changes with each restart, so that a
+   * new process does not inherit the old process's leases. Work that began under those leases may still be in
+   * progress.
    */
   readonly leaseHolder: string;
   readonly proposer: Pick<Proposer, "run">;

@@ -25,8 +25,8 @@ export class Watches {
   #hasNews = false;
   #stopped = false;
   /**
-   * The replicated state that the listener is up to date with. This field keeps its value when the node
-   * leaves a cluster, so that the old state can be compared with the state of the node's next cluster.
+   * The replicated state whose changes have been reported to the listener. Kept when the node leaves a
+   * cluster, for comparison with the state of the next cluster.
    */
   #state: ReplicatedState | undefined;
   /**
@@ -71,8 +71,8 @@ export class Watches {
     if (this.#behind !== undefined) return;
     const changes = [...state.changesFrom(this.#state)];
     this.#state = state;
-    // Ends all watches if the revision went back, or if the content changed but the revision did not. In both
-    // cases, changes that watchers have seen may be lost.
+    // The new state may lack changes that watchers have already seen: either its revision is lower, or it has
+    // the same revision with different content. If so, all watches end.
     if (revision < before || (revision === before && changes.length > 0)) this.#epoch++;
     this.#hub.restart(revision);
     this.#hasNews = true;
@@ -91,7 +91,9 @@ export class Watches {
     this.#hub.wake();
   }
 
-  /** Starts a watch. If `options` has no `afterRevision`, the watch begins after the revision `present`. */
+  /**
+   * Watches the changes after `options.afterRevision`, which defaults to the current revision (`present`).
+   */
   watch(options: WatchOptions, present: number): AsyncGenerator<StateChange, void, undefined> {
     const watcher: Watcher = { epoch: this.#epoch, returned: false, wake: () => {} };
     const changes = this.#follow(watcher, options, present);

@@ -43,7 +43,7 @@ export interface MemberHost {
    * linearizable once this member has applied the log up to `index`.
    */
   readable(context: number, index: number): void;
-  /** A factor from 1 to 2 that lengthens this node's election timeout. */
+  /** Returns the factor, from 1 to 2, by which this node multiplies its election timeout. */
   patience(): number;
 }
 
@@ -139,7 +139,10 @@ export class RaftMember {
     return this.voters.filter((id) => this.#state.member(id)?.witness !== true);
   }
 
-  /** Voters that do not hold the state. There is at most one, except while a witness is being replaced. */
+  /**
+   * The voters that have no copy of the replicated state. There is at most one, except while a witness is
+   * being replaced.
+   */
   get witnesses(): RaftId[] {
     return this.voters.filter((id) => this.#state.member(id)?.witness === true);
   }
@@ -254,8 +257,7 @@ export class RaftMember {
 
   #compact(): void {
     if (this.#entriesSince < SNAPSHOT_ENTRIES && this.#bytesSince < SNAPSHOT_BYTES) return;
-    // A snapshot costs as much as writing the whole state. So the larger the state, the more the log may grow
-    // between snapshots.
+    // Each snapshot writes the whole state. To limit that cost, a large state gets snapshots less often.
     if (this.#bytesSince < this.#state.stateBytes && this.#entriesSince < SNAPSHOT_ENTRIES * 16) return;
     this.#entriesSince = this.#bytesSince = 0;
     const index = this.#applied;

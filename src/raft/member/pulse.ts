@@ -6,15 +6,15 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 
 /** Time between two calls of `beat()`, in ms. */
 export const BEAT_MS = 100;
-/** Weight of the latest measurement in the average lateness, from 0 to 1. */
+/** The smoothing factor (0 to 1) for the moving average of how late the timer fires. */
 const LATENESS_WEIGHT = 0.05;
 
 export interface PulseHost {
   readonly clock: Clock;
   readonly tickMs: number;
   /**
-   * Maximum number of missed ticks to catch up on after a delay. Without a limit, a process that was
-   * suspended would believe that its election timeout has passed.
+   * Maximum number of missed ticks to catch up on after a delay. Without a limit, a suspended process would
+   * start an election as soon as it resumes.
    */
   readonly ticksMax: number;
   tick(count: number): void;

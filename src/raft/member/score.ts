@@ -37,7 +37,9 @@ export function patienceOf(candidates: number, score: number): number {
   return candidates === 2 ? 2 - score / 100 : 1;
 }
 
-/** How much higher the score of another node must be before the leader hands over. */
+/**
+ * The leader transfers leadership only to a node whose score is at least this many points above the leader's.
+ */
 const TRANSFER_POINTS = 12;
 /**
  * The leader hands over only after another node's score has stayed at least `TRANSFER_POINTS` above the
@@ -45,13 +47,14 @@ const TRANSFER_POINTS = 12;
  */
 const TRANSFER_AFTER_MS = 2_000;
 
-/** Decides when a leader should hand over to a better node. */
+/** Decides when the leader should transfer leadership to a node with a higher score. */
 export class Handover {
   #betterSince: number | undefined;
 
   /**
-   * Whether the other node's score has exceeded this node's by at least `TRANSFER_POINTS` for
-   * `TRANSFER_AFTER_MS`. `now`: monotonic time in ms.
+   * Whether the handover is due. `own` is this node's score, and `other` is the score of its possible
+   * successor. `other` must stay at least `TRANSFER_POINTS` ahead until `TRANSFER_AFTER_MS` have passed.
+   * `now` is the monotonic time in ms.
    */
   isDue(own: number, other: number, now: number): boolean {
     if (other - own < TRANSFER_POINTS) this.#betterSince = undefined;

@@ -124,18 +124,18 @@ export function judgeMember(scene: MemberScene): Verdict {
     id === nodeId ? own : id === undefined ? undefined : peers.get(id);
   const everybody = new Map([...peers, [nodeId, own] as const]);
   const here = new Map([...everybody.values()].map((identity) => [identity.raftId, identity]));
-  // A voter counts as having lost its log if its node has come back with a new raftId. There is one
-  // exception: the node is already a cluster member, under a raftId that the local configuration does not
-  // list. This may only mean that the local configuration is out of date.
+  // A voter counts as having lost its log if its node has come back with a new raftId. The exception is a
+  // node that is already a cluster member under a raftId unknown to the local configuration. In that case,
+  // the local configuration may simply be out of date.
   const lost = named.filter(({ raftId, nodeId: id }) => {
     const identity = present(id);
     return identity !== undefined && !here.has(raftId) &&
       (identity.clusterId === null || scene.members.has(identity.raftId));
   });
   const possible = new Map(keepers.map((raftId) => [raftId, !lost.some((one) => one.raftId === raftId)]));
-  // The witness counts as lost if it can never again vote for any of the voters. A voter is ruled out if it
-  // has lost its log, or has announced that it cannot get the witness's vote (`nodesToReform` > 0). A
-  // disconnected voter is not ruled out.
+  // The witness counts as lost if no voter can get its vote any more. A voter cannot get the vote if it has
+  // lost its log, or if it reports `nodesToReform` > 0. A voter that is only disconnected may still get the
+  // vote.
   const isWitnessLost = keepers.every((id) =>
     possible.get(id) === false || (here.get(id)?.nodesToReform ?? 0) > 0
   );
@@ -163,8 +163,8 @@ export function judgeMember(scene: MemberScene): Verdict {
     return waits(`${gone}; waiting for ${best}, which has the longest log, to re-form the cluster`);
   }
   const everyone = new Set([...nodeIds, ...survivors.map(([id]) => id)]);
-  // Wait until at least `nodesToReform` nodes are connected. Before that, re-forming could lose entries that
-  // only an absent node has (see witness/witness.ts).
+  // Re-forming with fewer than `nodesToReform` nodes could lose entries that only an absent node has (see
+  // witness/witness.ts).
   if (everyone.size < Math.max(...survivors.map(([, { nodesToReform }]) => nodesToReform))) {
     return waits(`${gone}; waiting for a node that became a member while ${nodeId} was away`);
   }

@@ -1,6 +1,6 @@
 /**
  * The protocol by which nodes agree to form or re-form a cluster (formation.ts). One node, the coordinator,
- * proposes a plan to all planned members. The cluster exists once all of them have agreed.
+ * proposes a plan that lists the members. The cluster exists once every listed member has agreed.
  */
 import { hex } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -20,9 +20,9 @@ export interface FounderHost {
 }
 
 /**
- * Minimum number of reminders that a coordinator sends before it withdraws its plan and backs off. The actual
- * number is random and below twice this minimum. Withdrawing breaks the deadlock in which two coordinators
- * each wait for a node that has agreed to the other's plan.
+ * The minimum number of times that a coordinator resends its plan before it withdraws the plan and backs off.
+ * The actual number is random and below twice this minimum. Withdrawing breaks the deadlock in which two
+ * coordinators each wait for a node that has agreed to the other's plan.
  */
 const REMINDERS = 4;
 
@@ -30,7 +30,10 @@ export class Founder {
   readonly #host: FounderHost;
   /** The plan that this node has proposed as coordinator. */
   #proposed: { readonly plan: Plan; readonly agreed: Set<string>; remindersLeft: number } | undefined;
-  /** How many calls of `remind()` must pass before this node proposes a plan again. */
+  /**
+   * A countdown that each call of `remind()` decrements. This node proposes no plan until the countdown
+   * reaches 0.
+   */
   #pause = 0;
   /**
    * The plan to which this node has agreed. The node ignores other coordinators until the cluster exists, the
@@ -129,8 +132,8 @@ export class Founder {
   }
 
   /**
-   * Called when a peer disconnects. Drops the peer's plan, and withdraws this node's plan if it includes the
-   * peer.
+   * Called when a peer disconnects. Abandons any plan to form a cluster that the peer has proposed. Also
+   * withdraws this node's own plan if the peer is part of it.
    */
   down(nodeId: string): void {
     if (this.#agreed?.coordinator === nodeId) this.#agreed = undefined;

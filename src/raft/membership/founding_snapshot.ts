@@ -15,8 +15,8 @@ const TOKENS_PER_MS = 1_024;
 
 /**
  * Returns the first snapshot of a cluster. A new cluster starts with an empty state. A re-formed cluster
- * starts with the state that results from the coordinator's whole log. `former`: the coordinator's
- * `RaftMember` in the old cluster.
+ * starts with the state after applying the whole log of `former`, the coordinator's member in the old
+ * cluster.
  */
 export function foundingSnapshot(
   { clusterId, members }: Plan,

@@ -69,8 +69,8 @@ export class Invitations {
   }
 
   /**
-   * While there is no leader, takes over the leader's task of telling peers that they were added to the
-   * cluster (`welcome`) or removed from it (`retire`).
+   * Tells peers that they were added to the cluster (`welcome`) or removed from it (`retire`). Does nothing
+   * while there is a leader, because the leader sends these frames itself.
    */
   tell(): void {
     const member = this.#holder.active;
@@ -95,8 +95,8 @@ export class Invitations {
 }
 
 /**
- * Returns the snapshot in a welcome. Throws `malformed` if the snapshot is invalid or does not contain the
- * member `raftId`.
+ * Returns the snapshot in a `welcome` frame. Throws `malformed` if the snapshot is invalid or does not
+ * contain the member `raftId`.
  */
 export function readWelcome(
   { clusterId, snapshot }: RaftFrame & { kind: "welcome" },
@@ -112,8 +112,8 @@ export function readWelcome(
 }
 
 /**
- * Returns the reason why a node leaves its cluster (`own`) on receiving a `retire` frame. `hadLeader`:
- * whether the node has seen a leader since it started.
+ * Returns a text that explains why this node received a `retire` frame. `own` is the id of this node's
+ * cluster. `hadLeader` is true if this node has seen a leader since it started.
  */
 export function whyRetired(
   own: string,

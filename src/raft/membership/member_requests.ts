@@ -114,9 +114,9 @@ export class MemberRequests {
   }
 
   /**
-   * Whether this member must hand over its leadership before it may be removed. If so, starts the transfer.
-   * In a cluster with a witness, the leader may be the only node with all entries. After the transfer, the
-   * new leader has them too.
+   * Starts a leadership transfer and returns true if this member leads a cluster with a witness. This leader
+   * must not be removed yet, because it may be the only node with all entries. The transfer copies the
+   * entries to the new leader.
    */
   #mustHandOver(member: RaftMember): boolean {
     if (!member.leads || member.witnesses.length === 0) return false;

@@ -38,10 +38,7 @@ export interface MembershipHost extends MemberHost {
   nodesToReform(member: RaftMember, hadLeader: boolean): number;
   /** Called when this node has left its cluster, or can no longer take part in it. */
   left(reason: string): void;
-  /**
-   * Called when the disk has failed. As soon as the node has opened its storage again, it passes the storage
-   * to `open()`.
-   */
+  /** Called when the disk has failed. The host must reopen the storage and pass it to `Membership.open()`. */
   storageFailed(reason: string): void;
   /** Makes the node do its pending work at the end of this turn of the event loop. */
   schedule(): void;
@@ -221,8 +218,8 @@ export class Membership implements MemberHolder {
     if (this.#beats++ % REMIND_BEATS === 0) this.#founder.remind();
     this.#invitations.tell();
     const identity = this.identity();
-    // While there is a leader, a new `lastIndex` or `lastTerm` alone is not announced: the log grows with
-    // every write, and peers need these fields only when there is no leader.
+    // While there is a leader, changes to `lastIndex` and `lastTerm` trigger no announcement. The log grows
+    // with every write, and peers need these fields only when there is no leader.
     const told = JSON.stringify(identity.hasLeader ? { ...identity, lastIndex: 0, lastTerm: 0 } : identity);
     if (told === this.#announced) return;
     this.#sendIdentity(told, identity);
@@ -258,8 +255,8 @@ export class Membership implements MemberHolder {
   }
 
   /**
-   * Stops taking part in Raft after a storage error. If the disk has failed, also closes the storage so that
-   * the node can reopen it. The closed storage still serves reads from memory.
+   * Suspends Raft on this node after the storage has thrown an error. If the error is `storage-failed`, also
+   * closes the storage so that the node can reopen it. The closed storage still serves reads from memory.
    */
   storageFailed(thrown: unknown): void {
     const reason = `its storage failed: ${reasonOf(thrown)}`;
@@ -273,8 +270,7 @@ export class Membership implements MemberHolder {
   #welcomed(nodeId: string, frame: RaftFrame & { kind: "welcome" }): void {
     const storage = this.#storage;
     if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return;
-    // A removed node must restart before it joins a cluster again. The exception is a new cluster that the
-    // node has agreed to form.
+    // A removed node must restart before it joins a cluster again, unless it has agreed to form that cluster.
     if (this.#removed && !this.#founder.agreedTo(frame.clusterId)) return;
     if (storage.clusterId === frame.clusterId || this.#suspended !== undefined) return;
     let snapshot: Snapshot;
@@ -312,7 +308,7 @@ export class Membership implements MemberHolder {
     // least as many entries as the sender and is still a member.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
     // A removed node must restart before it joins again. If this process has never seen a leader, assume that
-    // the removal happened before the process started, so no further restart is needed.
+    // the node has already restarted since its removal.
     this.#removed ||= this.#hadLeader && !again;
     this.#startOver(whyRetired(own, frame, this.#hadLeader));
   }
@@ -340,8 +336,8 @@ export class Membership implements MemberHolder {
   }
 
   /**
-   * Handles a peer with the same raftId, which results from a copied disk. Returns true if this node gave
-   * way, by taking a new raftId or by suspending Raft.
+   * Checks whether a peer has this node's raftId, which happens when a disk is copied. Returns true if this
+   * node resolved the conflict by taking a new raftId or by suspending Raft.
    */
   #yieldsToTwin(): boolean {
     const { nodeId, peers } = this.#context, own = this.identity();

@@ -22,7 +22,7 @@ export interface RosterContext {
 
 export class Roster {
   readonly #context: RosterContext;
-  /** Node details and client load, supplied by `ClusterManager`. */
+  /** Tells Raft each node's public URL and drain status, and this node's load. Set by `ClusterManager`. */
   knowledge: NodeKnowledge = NO_KNOWLEDGE;
 
   constructor(context: RosterContext) {

@@ -84,8 +84,7 @@ export function errandsOf(estate: Estate): Errands {
       else retire.push({ nodeId, raftId, again: true });
     } else if (isMember) welcome.push(nodeId);
     else if (inactive || leaving) continue;
-    // The leader removed this raftId because the peer disconnected while joining. The peer needs a new
-    // raftId.
+    // The peer disconnected while joining, so the leader removed its raftId. The peer needs a new one.
     else if (estate.isRemoved(raftId)) retire.push({ nodeId, raftId, again: true });
     else newcomers.push([nodeId, node]);
   }

@@ -1,4 +1,6 @@
-/** The frames that nodes exchange for Raft, in addition to the Raft messages sent as datagrams. */
+/**
+ * The frames that nodes exchange for Raft. The Raft messages that travel as datagrams are not defined here.
+ */
 import type { Bytes } from "../../lib/bytes.ts";
 import { concatBytes } from "../../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../lib/cbor.ts";

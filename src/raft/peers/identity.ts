@@ -17,7 +17,9 @@ export type Expectation =
    * node itself, in ascending order. `unresolved` contains the addresses at which no node has answered yet.
    */
   | { readonly kind: "list"; readonly nodeIds: readonly string[]; readonly unresolved: readonly string[] }
-  /** The node forms a cluster with any peers, as soon as there are `count` nodes including itself. */
+  /**
+   * The node forms a cluster as soon as `count` nodes are connected, including itself. Any peer qualifies.
+   */
   | { readonly kind: "count"; readonly count: number };
 
 export interface Identity {

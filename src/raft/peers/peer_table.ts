@@ -72,7 +72,7 @@ export class PeerTable {
     }
   }
 
-  /** The identity announced in `session`. */
+  /** Returns the identity that the peer has announced during `session`, if any. */
   identity(session: Session): Identity | undefined {
     const peer = this.#peers.get(session.nodeId);
     return peer?.session === session ? peer.identity : undefined;

@@ -28,7 +28,7 @@ export class Post {
   readonly #port: number;
   readonly #peers: PeerTable;
   readonly #transfers: Transfers;
-  /** For each snapshot in flight, the link session that carries it, by the receiver's raftId. */
+  /** Maps a member's raftId to the link session on which this node is sending it a snapshot. */
   readonly #snapshots = new Map<RaftId, Session>();
   /** For each member, the latest append that was too long for a datagram. */
   readonly #largeAppends = new Map<RaftId, LargeAppend>();

@@ -29,8 +29,8 @@ export type Command =
   | { readonly kind: "set"; readonly key: string; readonly value: Uint8Array }
   | { readonly kind: "delete"; readonly key: string }
   /**
-   * `expected`: the revision of the key's last change; 0 if the key must not exist. If `value` is null, the
-   * key is deleted.
+   * Writes the key only if its revision is `expected`. An `expected` of 0 means that the key must not exist.
+   * A `value` of null deletes the key.
    */
   | {
     readonly kind: "compare-and-set";
@@ -65,8 +65,8 @@ export type Command =
 /** A command, with the session and sequence number used to deduplicate retries. */
 export interface Envelope {
   /**
-   * The node's session. Session 0 remembers no results, so use it only for commands that are safe to apply
-   * twice.
+   * The session of the proposing node. Commands in session 0 are not deduplicated, so they must be safe to
+   * apply twice.
    */
   readonly session: number;
   /** The command's number in its session, starting at 1. */
@@ -82,7 +82,7 @@ export interface Envelope {
 const INDEX = whole("a log index", 0);
 const LEASE = { name: LEASE_NAME, token: TOKEN };
 
-/** The order of the commands and of their fields is part of the encoding. */
+/** The codec for commands. Reordering the commands or their fields would change the binary format. */
 const COMMAND: Codec<Command> = union("kind", {
   "open-session": { session: SESSION },
   set: { key: KEY, value: BYTES },

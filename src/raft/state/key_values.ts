@@ -87,8 +87,8 @@ export class KeyValues {
   }
 
   /**
-   * The changes that turn the map `before` into this one: first the keys that were written, in the order of
-   * their revisions, then the deleted keys, with this map's revision.
+   * Yields the changes from `before` to this map. Writes come first, ordered by revision. Deletions follow,
+   * and all carry this map's current revision.
    */
   *changesFrom(before: KeyValues): Generator<Change> {
     for (const [key, { revision, value }] of this.#values) {

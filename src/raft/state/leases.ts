@@ -76,8 +76,8 @@ export class Leases {
   }
 
   /**
-   * Adapts the leases to a re-formed cluster. New tokens will be above `tokenFloor`, and `renewedAt` becomes
-   * 0, because the indexes of the old log mean nothing in the new one.
+   * Adapts the leases to a re-formed cluster. New tokens will be above `tokenFloor`. Resets each lease's
+   * `renewedAt` to 0, because it is an index into the old cluster's log.
    */
   reform(tokenFloor: number): void {
     this.#lastToken = Math.max(this.#lastToken, tokenFloor);

@@ -8,8 +8,8 @@ export const KEY_BYTES_MAX = 512;
 /** Maximum bytes of a value: 1 MiB. */
 export const VALUE_BYTES_MAX = 1_048_576;
 /**
- * Maximum bytes of all keys, values, lease names and holders, plus `ITEM_BYTES` for each key and lease: 16
- * MiB.
+ * The maximum size of the state: 16 MiB. The size includes all keys, values, lease names and lease holders,
+ * plus `ITEM_BYTES` for each key and lease.
  */
 export const STATE_BYTES_MAX = 16_777_216;
 /**

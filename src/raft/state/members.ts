@@ -72,8 +72,8 @@ export class Members {
   }
 
   /**
-   * Replaces all members with `members`. Former members that are not in the list count as removed. Removed
-   * members that are in the list are members again.
+   * Replaces the member list with `members`. Marks every omitted member as removed, and clears that mark for
+   * every listed member.
    */
   replace(members: readonly MemberRecord[]): void {
     const kept = new Set(members.map(({ raftId }) => raftId));

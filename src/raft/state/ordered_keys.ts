@@ -34,8 +34,8 @@ export class OrderedKeys {
   }
 
   /**
-   * Returns, in order, up to `limit` keys that start with `prefix` and are greater than `after`. `all` must
-   * be the whole map: the first call builds the sorted index from its keys.
+   * Returns, in order, up to `limit` keys that start with `prefix` and are greater than `after`. The first
+   * call builds the sorted index from `all`, so `all` must contain every key.
    */
   page(all: ReadonlyMap<string, unknown>, prefix: string, after: string, limit: number): string[] {
     const blocks = this.#blocks ??= inBlocks([...all.keys()].sort());

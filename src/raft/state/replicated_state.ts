@@ -30,8 +30,8 @@ export interface Applied {
    */
   readonly envelope: Envelope | undefined;
   /**
-   * The command's result. Undefined if there is no command, and for a repeated command whose result was
-   * forgotten. sessions.ts explains when results are forgotten.
+   * The command's result. Undefined if the entry has no command, or if the command is a duplicate whose
+   * result is no longer stored (see sessions.ts).
    */
   readonly result: Result | undefined;
   /** True if the command was skipped as a duplicate or possible duplicate. */
@@ -110,8 +110,8 @@ export class ReplicatedState {
   }
 
   /**
-   * The size of the state, which may be up to 16 MiB: bytes of keys, values, lease names and holders, plus 64
-   * for each key and lease.
+   * The size of the state in bytes, at most 16 MiB. Counts keys, values, lease names and lease holders, plus
+   * 64 bytes per key or lease.
    */
   get stateBytes(): number {
     return stateBytesOf(this.#parts);
@@ -163,9 +163,8 @@ export class ReplicatedState {
   }
 
   /**
-   * The changes that turn the map of `before` into the map of this state: first the keys that were written,
-   * in the order of their revisions, then the deleted keys. If `before` is undefined, the changes start from
-   * an empty map.
+   * Returns the changes to the map since the state `before`. Writes come first, ordered by revision, and
+   * deletions follow. An undefined `before` counts as an empty map.
    */
   changesFrom(before: ReplicatedState | undefined): Iterable<Change> {
     return this.#parts.values.changesFrom(before === undefined ? new KeyValues() : before.#parts.values);
@@ -180,7 +179,9 @@ export class ReplicatedState {
     return this.#parts.members.all();
   }
 
-  /** Whether the raftId was removed from the cluster. Only the latest 1,024 removed ones are remembered. */
+  /**
+   * Whether the member `raftId` was removed from the cluster. Only the last 1,024 removals are remembered.
+   */
   isRemoved(raftId: number): boolean {
     return this.#parts.members.isRemoved(raftId);
   }
@@ -200,10 +201,10 @@ export class ReplicatedState {
   }
 
   /**
-   * Returns the first state of a re-formed cluster. It keeps the map, its revision, the sessions and the
-   * leases. The cluster gets a new id, and its former id is added to the lineage. New fencing tokens are
-   * above `tokenFloor` and above all earlier tokens. Former members count as removed if they are not in the
-   * new list. This state itself does not change. Throws `invalid-option`.
+   * Returns a copy of this state for a re-formed cluster. The copy keeps the map, its revision, the sessions
+   * and the leases. The cluster gets a new id, and its former id is added to the lineage. New fencing tokens
+   * are above `tokenFloor` and above all earlier tokens. Former members count as removed unless they are in
+   * `formation.members`. Throws `invalid-option`.
    */
   reform(formation: Reformation): ReplicatedState {
     demandSound(formation, []);
@@ -220,8 +221,8 @@ function applied(envelope: Envelope, { result, change }: Effect): Applied {
 }
 
 /**
- * Checks the members and other values of a new cluster. Throws `invalid-option` for values that a snapshot
- * could not store.
+ * Validates the initial state of a new cluster. Throws `invalid-option` if a snapshot could not store that
+ * state.
  */
 function demandSound({ clusterId, tokenFloor, members }: Reformation, lineage: readonly string[]): void {
   try {

@@ -1,7 +1,6 @@
 /**
- * Keeps the latest changes of the map, for watchers. A watcher remembers the revision it has seen. When it is
- * woken, it asks for the changes since then; if these are no longer kept, the watch ends with the error
- * `compacted`.
+ * Keeps the latest changes of the map for watchers. Each watcher asks for the changes after the last revision
+ * it has seen. If those changes have been discarded, the watch ends with the error `compacted`.
  */
 import { Deque } from "../../lib/deque.ts";
 import { utf8Length } from "../../lib/utf8_length.ts";

@@ -23,9 +23,10 @@ export type SqliteOptions =
     readonly random: Random;
     readonly logger: Logger;
     /**
-     * Whether the storage is being reopened after a disk failure. If so, opening rewrites everything that a
-     * failed sync may have lost. Opening throws `storage-failed` if the file is missing, or if the disk has
-     * no room for `ROOM_BYTES_MIN` bytes. Default false.
+     * Whether the storage is being reopened after a disk failure. Default false.
+     *
+     * If true, data that a failed sync may have lost are written again. The file must then already exist, and
+     * the disk must have `ROOM_BYTES_MIN` bytes free, or the call throws `storage-failed`.
      */
     readonly hasFailed?: boolean;
   }
@@ -76,13 +77,13 @@ export async function openSqliteStorage(options: SqliteOptions): Promise<RaftSto
 }
 
 /**
- * Opens and locks the file, creates it if it is missing, and resolves with the return value of `use`. A file
+ * Opens or creates the SQLite file, and locks it. Then calls `use(file)` and resolves with the result. A file
  * that fails validation is left untouched. Rejects with:
  * - `unsupported` if the runtime has no `node:sqlite`;
  * - `malformed` if the file is damaged;
  * - `storage-failed` if the disk is full or fails;
  * - `invalid-option` if the folder cannot be used, or if the file is in use by another process, belongs to
- *   another node, has a newer format or is not a storage of Flotilla.
+ *   another node, has a newer format or was not created by Flotilla.
  */
 export async function openSqlite<Used>(
   options: SqliteOptions,
@@ -113,12 +114,12 @@ export async function openSqlite<Used>(
     try {
       db = connect(path);
       const member = openMember(db, nodeId, random);
-      // After a failed sync, the operating system may return data that never reached the disk, and may report
-      // success for the next sync. So this checkpoint copies the whole write-ahead log into the database
-      // again, and syncs the database.
+      // After a failed sync, the write-ahead log may exist only in the page cache, and a second sync may
+      // report success without writing it. The checkpoint makes the data durable: it copies the log into the
+      // database file and syncs that file.
       if (hasFailed) db.prepare("PRAGMA wal_checkpoint(TRUNCATE)").get();
       const used = use({ path, db, connect, member });
-      logger.info("Raft's storage is open", {
+      logger.info("opened Raft's storage", {
         file: path,
         raftId: member.raftId,
         clusterId: member.clusterId,
@@ -141,11 +142,12 @@ async function pathOf(options: SqliteOptions): Promise<string> {
   return preparedPath(options.dataDir, await fileNameOf(options.nodeId));
 }
 
-/** Locks the database for this process, makes all later commits durable, and returns its content. */
+/** Locks the database for this process and makes all later commits durable. Returns the stored member. */
 function openMember(db: DatabaseSync, nodeId: string, random: Random): StoredMember {
   db.exec("PRAGMA busy_timeout = 0; PRAGMA locking_mode = EXCLUSIVE");
-  // Takes the lock before reading. Two processes that both read first would block each other.
-  // Uses a prepared statement, because errors of `exec` have no result code on Deno.
+  // Takes the exclusive lock before reading. If two processes read first, both would hold a shared lock, and
+  // neither could get the exclusive lock. Uses a prepared statement, because errors of `exec` have no result
+  // code on Deno.
   db.prepare("BEGIN EXCLUSIVE").run();
   const member = isEmpty(db) ? makeMember(db, nodeId, random) : loadMember(db, nodeId);
   db.prepare("COMMIT").run();
@@ -189,8 +191,8 @@ function loadMember(db: DatabaseSync, nodeId: string): StoredMember {
 }
 
 /**
- * Whether nothing was ever stored in the database. Such a database may still have one page, which an empty
- * transaction has created.
+ * Whether the database is unused. An unused database can have one page, because even an empty transaction
+ * creates a page.
  */
 function isEmpty(db: DatabaseSync): boolean {
   return numberOf(db, "page_count") <= 1 && numberOf(db, "application_id") === 0 &&

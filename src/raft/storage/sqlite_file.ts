@@ -1,4 +1,4 @@
-/** Names and folders of the database files, and the checks before a file is opened. */
+/** Chooses the paths of database files, and checks each file before it is opened. */
 import {
   closeSync,
   existsSync,
@@ -141,7 +141,7 @@ export function asidePath(path: string, clusterId: string): string {
  */
 export function writeWhole(path: string, write: (draft: string) => void): void {
   const draft = `${path}.draft`;
-  // These files may exist if a crash interrupted an earlier attempt.
+  // Deletes any draft files that a crash left behind.
   for (const left of [draft, `${draft}-journal`]) rmSync(left, { force: true });
   write(draft);
   renameSync(draft, path);

@@ -57,8 +57,8 @@ export class SqliteKeeper implements Keeper {
 
   /**
    * Stores the hard state, the entries and the snapshot. A write that only advances the commit index is
-   * deferred, because Raft can recover that index after a crash. With `mustSync`, it is not deferred: the new
-   * index may commit a configuration change, which a crash must not undo.
+   * deferred, because Raft can recover that index after a crash. `mustSync` forces such a write to disk, so
+   * that a crash cannot undo the commit of a configuration change.
    */
   write({ hardState, entries, snapshot, mustSync }: Writable, lastIndex: number): void {
     const stored = this.#stored, wanted = hardState ?? this.#wanted;

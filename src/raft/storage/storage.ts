@@ -44,8 +44,8 @@ export interface RaftStorage extends Storage {
   write(ready: Writable): void;
   /**
    * Assigns this storage to `clusterId` and replaces its content with `snapshot`. The member keeps its raftId
-   * but forgets its vote. In the same cluster it could then vote twice in one term, so `clusterId` must name
-   * a different cluster. The change is atomic and durable.
+   * but forgets its vote. `clusterId` must differ from the current cluster id, or the member could vote twice
+   * in one term. The change is atomic and durable.
    */
   begin(clusterId: string, snapshot: Snapshot | undefined): void;
   /**
@@ -92,7 +92,10 @@ export class MirroredStorage implements RaftStorage {
   #mirror: MemoryStorage;
   #closed = false;
 
-  /** `member` is the data currently stored in `keeper`. Without a keeper, nothing is persisted. */
+  /**
+   * `keeper` persists the changes; without it, they stay in memory. `member` is the initial state, and must
+   * match what `keeper` has stored.
+   */
   constructor(member: StoredMember, random: Random, keeper: Keeper | undefined) {
     this.durable = keeper !== undefined;
     this.#keeper = keeper;
@@ -213,7 +216,7 @@ export class MirroredStorage implements RaftStorage {
   #whyNotCompact(snapshot: Snapshot, through: number): string | undefined {
     const { index, term } = snapshot;
     if (through > index) return `the snapshot ends at ${index}`;
-    // A snapshot that ends before the start of the log is not an error: compaction ignores it.
+    // The log is already compacted past this snapshot. That is not an error: the snapshot is ignored.
     if (index < this.#mirror.firstIndex() - 1) return undefined;
     const here = this.#mirror.term(index);
     if (here !== term) return `the log has no entry ${index} of term ${term}, at which the snapshot ends`;

@@ -1,6 +1,7 @@
 /**
  * Runs a witness's voting logic on this node: applies each Raft message to the witness's stored state (its
- * record) and reports the replies. The other node writes the same record, so each write is a compare-and-set.
+ * record) and reports the replies. Both nodes of a two-node cluster write this record, so each write is a
+ * compare-and-set.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Message, RaftId } from "../core/types.ts";
@@ -8,7 +9,7 @@ import type { Records } from "./records.ts";
 import { answerAll, type WitnessRecord } from "./witness.ts";
 
 /**
- * Maximum number of messages that wait for the store. Further ones are dropped, and Raft sends them again.
+ * The maximum number of messages queued for the witness. Further messages are dropped, and Raft resends them.
  */
 const MESSAGES_MAX = 512;
 /**
@@ -132,7 +133,10 @@ export class RecordedVoter {
     return undefined;
   }
 
-  /** Parses the store's answer and remembers it. Returns undefined if the record is lost. */
+  /**
+   * Parses and caches the record that the store returned. Returns undefined if the record is missing or
+   * invalid.
+   */
   #saw(content: string | undefined): WitnessRecord | undefined {
     const record = content === undefined ? undefined : recordOf(this.clusterId, this.raftId, content);
     if (record === undefined) {

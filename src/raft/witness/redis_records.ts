@@ -148,7 +148,7 @@ export class RedisRecords implements Records {
     client.on("error", (error: unknown) => this.#complain(error));
     client.on("ready", () => {
       this.#quietUntil = -Infinity;
-      this.#options.logger.info("the witness's Redis is connected", {});
+      this.#options.logger.info("connected to the Redis server used as witness", {});
     });
     this.#client = client;
     await client.connect();
@@ -169,7 +169,7 @@ export class RedisRecords implements Records {
     const now = this.#options.clock.now();
     if (this.#closed || now < this.#quietUntil) return;
     this.#quietUntil = now + QUIET_MS;
-    this.#options.logger.warn("the witness's Redis does not answer", { reason });
+    this.#options.logger.warn("cannot access the Redis server used as witness", { reason });
   }
 
   async #keyOf(clusterId: string, raftId: RaftId): Promise<string> {

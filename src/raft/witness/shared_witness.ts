@@ -3,10 +3,10 @@
  * or in a witness process. To send the witness a Raft message, a node applies the message to that record and
  * passes the replies to its own Raft core.
  *
- * The leader creates a new witness's record before it proposes to add the witness as a voter. A record is
- * never created a second time, because the new one would not contain the earlier votes. If a record is
- * missing, or its store may have lost changes, the witness with that raftId stops voting. Only a leader that
- * both nodes have elected can then replace it with a witness that has a new raftId.
+ * To add a witness, the leader first creates the record and then proposes the witness as a voter. A record is
+ * never recreated, because the earlier votes would be lost. If the record is missing or may be stale, the
+ * witness stops voting. The leader can then replace the witness under a new raftId, but only if both nodes
+ * have elected that leader.
  */
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { reasonOf } from "../../lib/errors.ts";
@@ -30,10 +30,10 @@ import { freshRecord, isBeyond } from "./witness.ts";
 const GRACE_MS = 100;
 /** Time between two attempts to create a record, in ms. */
 const CREATE_AGAIN_MS = 1_000;
-/** A cluster gets a witness only if it has exactly this many other voters. */
+/** A cluster gets a witness only if it has exactly this many voters, not counting the witness. */
 const DATA_VOTERS = 2;
 
-/** The current or prospective witness of a two-node cluster. */
+/** The witness of a two-node cluster, or a witness that is ready to be added. */
 export interface PresentWitness {
   readonly nodeId: string;
   readonly raftId: RaftId;
@@ -67,7 +67,10 @@ export class SharedWitness {
   /** The nodeId of the witness in the list of members. */
   readonly #nodeId: string;
   readonly #records: Records;
-  /** The witnesses to which this node has sent messages: one, or two while one replaces the other. */
+  /**
+   * The witnesses to which this node has sent messages. Normally there is one; there are two while the
+   * witness is being replaced.
+   */
   readonly #voters = new Map<RaftId, RecordedVoter>();
   /**
    * A new witness that is ready to be added to the cluster: this node has already stored the witness's
@@ -107,12 +110,13 @@ export class SharedWitness {
   }
 
   /**
-   * The minimum number of connected nodes required to re-form the cluster (see `Identity.nodesToReform`).
-   * Returns 0 if this node has a leader, may still get the witness's vote, or must wait for an operator.
-   * `hadLeader`: whether `member` has known a leader since this node started.
+   * Returns how many nodes must be connected to re-form the cluster (see `Identity.nodesToReform`). Returns 0
+   * if this node must not re-form it: the node has a leader, may still get the witness's vote, or must wait
+   * for an operator.
    *
-   * A node that restarts with outdated data cannot know whether a third node has joined in the meantime. The
-   * witness's record shows whether one has. If that record is lost, an operator must decide.
+   * `hadLeader` says whether this node has known a leader since it started. If it has not, only the witness's
+   * record can show whether the cluster grew while this node was down. If that record is lost, an operator
+   * must decide.
    */
   nodesToReform(member: RaftMember, hadLeader: boolean): number {
     if (member.hasLeader) return 0;
@@ -128,9 +132,9 @@ export class SharedWitness {
   }
 
   /**
-   * Records that an operator has asked to remove the witness `raftId`. From now on, if this node cannot get
-   * the witness's vote, two connected nodes are enough to re-form the cluster. The operator must have made
-   * sure that no absent node has newer log entries.
+   * Records that an operator has asked to remove the witness `raftId`. The operator thereby confirms that no
+   * absent node has newer log entries. So two connected nodes may now re-form the cluster if the witness does
+   * not vote for this node.
    */
   giveUp(raftId: RaftId): void {
     this.#givenUp = raftId;
@@ -147,9 +151,9 @@ export class SharedWitness {
   }
 
   /**
-   * Returns the cluster's current witness, or else a new witness that is ready to be added as a voter.
-   * Returns undefined if neither exists. If a cluster of two voting nodes has neither, the call starts to
-   * create a witness in the background.
+   * Returns the cluster's witness. If a two-node cluster has no witness, starts to create one in the
+   * background and returns undefined. A later call returns the new witness, which can then be added as a
+   * voter.
    */
   present(member: RaftMember): PresentWitness | undefined {
     const nodeId = this.#nodeId, { state } = member, { clusterId } = state;
@@ -224,13 +228,13 @@ export class SharedWitness {
   }
 
   /**
-   * Deletes the record of a former witness in two cases:
+   * Cleans up after former witnesses. A former witness's record normally stays in the store, so that a node
+   * that missed the change of witness can see that its own log is stale.
+   *
+   * The record is deleted in two cases:
    * - The record is unusable (see `RecordedVoter.isLost`).
    * - The cluster has been re-formed. Deleting the record prevents the old cluster's leader from reaching a
    *   quorum.
-   *
-   * Otherwise the record stays, because a node may not know yet that the witness was replaced. The old record
-   * tells that node that its log is out of date.
    */
   #tidy(member: RaftMember): void {
     for (const voter of this.#voters.values()) {

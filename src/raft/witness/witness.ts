@@ -158,7 +158,8 @@ function voteResponse(
     type: `${type}-response`,
     from: record.raftId,
     to,
-    // A granted pre-vote has the term of the planned election, which the witness has not entered yet.
+    // A reply that grants a pre-vote must carry the request's term. `record.term` may be lower, because a
+    // pre-vote does not raise it.
     term: granted ? term : record.term,
     reject: !granted,
     commit: 0,

@@ -46,7 +46,8 @@ export class WitnessNode implements LinkService, RaftPart {
   #table: RecordTable | undefined;
   readonly #reopening: Reopening<RecordTable>;
   /**
-   * The sessions of peers that treat this witness as an ordinary node. The error is logged once per session.
+   * The sessions of peers that mistake this witness for an ordinary node. Used to log that mistake only once
+   * per session.
    */
   readonly #mistaken = new WeakSet<Session>();
   #stopped = false;
@@ -67,7 +68,10 @@ export class WitnessNode implements LinkService, RaftPart {
     links.register(RAFT_PORT, this);
   }
 
-  /** Opens the table. Must be called before the links start. Rejects if `openTable` rejects. */
+  /**
+   * Opens the table of witness records. Must be called before the links start. Rejects if `openTable`
+   * rejects.
+   */
   async start(): Promise<void> {
     const table = await this.#context.openTable(false);
     if (this.#stopped) table.close();

@@ -16,7 +16,10 @@ import {
 /** The numeric stream options that the query may set. */
 const NUMBERS = ["chunkSize", "totalBytes", "timeoutMs", "idleTimeoutMs", "stallTimeoutMs"] as const;
 
-/** Bun and Node refuse requests whose URL and headers together are longer than 16 KiB. */
+/**
+ * The maximum URL length. Leaves room for the headers: Bun and Node allow 16 KiB for the URL and the headers
+ * together.
+ */
 const URL_CHARACTERS_MAX = 8_192;
 
 type StreamsCluster = Pick<ServedCluster, "deliverStream" | "deliverStreams" | "serving">;
@@ -48,8 +51,8 @@ export async function putStreams(c: HttpContext, cluster: StreamsCluster): Promi
   const { totalBytes } = options;
   const streamed = totalBytes === undefined || c.req.query("totalBytes") !== undefined
     ? options
-    // The body's first line and its line feed are not part of the stream. `Math.max` prevents a length of -1
-    // when the body is a single line without a line feed.
+    // Subtracts the first line and its line feed, which are not part of the stream. If the body has no line
+    // feed, the difference is -1, so it is clamped to 0.
     : { ...options, totalBytes: Math.max(0, totalBytes - head.line.byteLength - 1) };
   return await streamToMany(cluster, ids, head.rest, streamed);
 }
@@ -66,8 +69,8 @@ async function streamToMany(
 }
 
 /**
- * Reads the ids in the query.
- * @throws FlotillaError `malformed`, or `too-large` if some runtimes would refuse such a long URL
+ * Returns the connectionIds in the query parameter `ids`.
+ * @throws FlotillaError `malformed` for missing or invalid ids, or `too-large` if the URL is too long
  */
 function idsOf(c: HttpContext): string[] {
   if (c.req.url.length > URL_CHARACTERS_MAX) {

@@ -138,8 +138,8 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
 }
 
 /**
- * One route for each number of segments, with and without a slash at the end. The route parameters reveal the
- * path segments that the client really sent. `Request.url` does not, because Bun normalizes the URL.
+ * Route patterns for paths of 0 to `SEGMENTS_MAX` segments, with and without a trailing slash. Bun normalizes
+ * `Request.url`, so only the route parameters show which segments the client really sent.
  */
 const PATTERNS: readonly string[] = Array.from({ length: SEGMENTS_MAX + 1 }, (_, count) => {
   const path = Array.from({ length: count }, (_, index) => `/:s${index}`).join("");
@@ -155,7 +155,8 @@ function withRoutes(options: BunServeOptions): BunServeOptions {
 }
 
 /**
- * Returns the path of `url` if its segments match those that the client sent (`params`), otherwise undefined.
+ * Returns the path of `url`, or undefined if Bun may have changed the path by normalizing it. `params` holds
+ * the path segments that the client really sent.
  */
 function sentPath(url: string, params: BunRequest["params"]): string | undefined {
   const { pathname } = new URL(url);
@@ -186,8 +187,8 @@ function withHost({ url, method, headers, body, signal }: Request): Request {
 }
 
 /**
- * Returns how many clients would fill half of the memory if each had an unfinished message of the maximum
- * size. Bun does not expose unfinished messages, so the number of clients is limited instead.
+ * Returns a client limit that keeps partly received messages within half of the memory, even if every client
+ * sends a message of the maximum size. Bun offers no way to measure these messages directly.
  */
 function connectionsInMemory({ messageBytesMax }: ListenSettings): number {
   return Math.floor(memoryBytes() / 2 / messageBytesMax);

@@ -10,18 +10,16 @@ import { canOpen } from "./descriptors.ts";
  * again once twice this number are free.
  */
 const FREE_DESCRIPTORS_MIN = 8;
-/** How often the number of free descriptors is checked, in milliseconds. */
+/** The interval between checks for free file descriptors, in milliseconds. */
 const CHECK_MS = 250;
 /** Problems are logged at most once a minute. */
 const LOG_LINES = { burst: 1, perSecond: 1 / 60 };
 
-/** A server of `Bun.serve`. */
+/** The server object that `Bun.serve()` returns. */
 export interface StoppableServer {
   readonly port?: number;
   readonly pendingRequests: number;
-  /**
-   * Closes the connections whose requests have all been answered, but not those that never had a request.
-   */
+  /** Closes idle keep-alive connections. A connection that has never sent a request stays open. */
   closeIdleConnections(): void;
   /** Closes the port. Resolves when all connections are closed. */
   stop(closeActiveConnections: boolean): Promise<void>;
@@ -41,8 +39,8 @@ export interface Accepting {
 
 /**
  * Calls `serveOn` to open the port. Keeps the port closed whenever too few file descriptors are free, because
- * Bun would otherwise retry `accept` in a busy loop. Closing the port leaves existing connections open, but
- * Bun closes those that send no request within 12 s.
+ * Bun would otherwise retry `accept` in a busy loop. Closing the port leaves existing connections open. Bun
+ * itself closes a connection that sends no request within 12 s.
  */
 export function acceptWithRoom(
   serveOn: (port: number) => StoppableServer,

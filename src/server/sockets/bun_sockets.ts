@@ -13,8 +13,8 @@ import type { RawSocket, ServerSocket } from "./server_socket.ts";
 const TOO_BIG = "Received too big message";
 
 /**
- * The parts of Bun's ServerWebSocket that are used here. They are declared because Deno checks this file,
- * too, and does not know Bun's types.
+ * The parts of Bun's ServerWebSocket that this file uses. Bun's own types are not available when Deno
+ * type-checks this file.
  */
 export interface BunWebSocket {
   readonly data: unknown;
@@ -40,7 +40,7 @@ export interface BunSocketHandlers {
   close?(ws: BunWebSocket, code: number, reason: string): void | Promise<void>;
 }
 
-/** The parts of a server of `Bun.serve` that answer a handshake. */
+/** The methods of Bun's server that are needed for a WebSocket upgrade. */
 export interface BunUpgrader {
   requestIP(request: Request): TcpEnd | null;
   upgrade(
@@ -169,9 +169,8 @@ class BunSocket implements RawSocket {
   owner: ServerSocket | undefined = undefined;
   readonly #ws: BunWebSocket;
   /**
-   * The messages that are held back until the end of this event loop turn. While this field is an array, even
-   * an empty one, `send()` holds back every message. While it is undefined, `send()` sends a turn's first
-   * message immediately.
+   * The batch of messages to send at the end of this event loop turn. If undefined, `send()` sends the turn's
+   * first message immediately. Otherwise `send()` adds every message to the batch.
    */
   #held: (string | Uint8Array<ArrayBuffer>)[] | undefined = undefined;
   #heldBytes = 0;
@@ -196,8 +195,8 @@ class BunSocket implements RawSocket {
     }
     this.#held ??= [];
     if (this.#held.push(data) === 1 && this.owner !== undefined) corks.add(this.owner);
-    // An upper bound: a UTF-16 unit takes at most three bytes in UTF-8. The overestimate lasts only until the
-    // end of the turn, so at worst a message is reported as delivered slightly later.
+    // Overestimates the size of text, which is faster than measuring it. A UTF-16 unit takes at most three
+    // bytes in UTF-8.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
     return true;
   }

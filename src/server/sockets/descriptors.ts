@@ -46,8 +46,8 @@ function freeDescriptors(): number {
 }
 
 /**
- * Whether Deno runs with `--allow-all`. Without it, reading the limit could make Deno pause the process and ask
- * the user for permission.
+ * Whether Deno runs with `--allow-all`. Without that flag, reading the file descriptor limit could block the
+ * process with a permission prompt.
  */
 function mayReadAnything(): boolean {
   const names = ["read", "write", "net", "env", "sys", "run", "ffi"] as const;

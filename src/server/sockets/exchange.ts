@@ -46,9 +46,9 @@ const KEY = /^[A-Za-z0-9+/]{22}==$/;
  * Runs the request handler for one request. The adapters of all runtimes use this function. If the handler
  * throws, the answer has the status 500.
  *
- * The adapter performs a WebSocket upgrade only after the handler has returned, so middleware that runs after
- * the route can still refuse the upgrade. That middleware sees an ordinary response, because most runtimes
- * cannot construct a response with the status 101.
+ * The adapter performs a WebSocket upgrade only after the handler has returned, so middleware can still
+ * refuse an upgrade that the route has accepted. Middleware sees a placeholder response, because most
+ * runtimes cannot construct a response with the status 101.
  *
  * `path` is the path exactly as the client sent it, or undefined if the runtime has rewritten the path and
  * does not expose the original. The request is refused if `path` is undefined.
@@ -148,7 +148,7 @@ function sendable(response: Response): Response {
   if (typeof given !== "object" || given === null || !("status" in given) || given.status === 0) {
     throw new FlotillaError(
       "malformed",
-      `a request handler must return a Response that can be sent, not ${shown(given)}`,
+      `a request handler must return a valid Response, not ${shown(given)}`,
     );
   }
   // Skips the check below on Bun, which detects a reused body on its own. Besides, reading `response.body` on

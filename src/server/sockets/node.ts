@@ -195,8 +195,8 @@ function endOf({ remoteAddress, remotePort }: TcpSocket): TcpEnd {
 }
 
 /**
- * Declared at module level, because a closure in the upgrade handler would keep the request in memory for the
- * lifetime of the socket.
+ * An `error` listener that destroys the socket. It is not a closure in the upgrade handler, because a closure
+ * would keep the request in memory for the lifetime of the socket.
  */
 function destroyThis(this: Duplex): void {
   this.destroy();
@@ -391,7 +391,10 @@ class NodeSocket implements RawSocket {
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
   #unwritten = 0;
   #draining = false;
-  /** The long message that is being sent, and the messages behind it. Undefined while there is none. */
+  /**
+   * The long message that is being sent in fragments, and the messages queued behind it. Undefined if no long
+   * message is being sent.
+   */
   #fragments: Fragments | undefined = undefined;
 
   constructor(webSocket: WsSocket, tcp: TcpSocket, shared: Shared) {
@@ -423,7 +426,8 @@ class NodeSocket implements RawSocket {
     this.#unwritten++;
     const { frames } = this.#shared;
     const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
-    // Mixing these two calls keeps messages in order, because the ws package writes to `#tcp` synchronously.
+    // Messages stay in order whichever call sends them, because the ws package writes to `#tcp`
+    // synchronously.
     if (frame === undefined) this.#webSocket.send(data, this.#written);
     else this.#tcp.write(frame, this.#written);
     return true;
@@ -498,7 +502,7 @@ function attach(
     socket.received(isBinary ? ownBytes(data) : data.toString());
   });
   const meter = new FrameMeter();
-  /** The size of the unfinished message when the client's heartbeat timeout was last reset. */
+  /** How many bytes of the unfinished message had arrived at the last call of `socket.heard()`. */
   let heardBytes = 0;
   if (wanted.isNode !== true) {
     tcp.on("data", (bytes: Uint8Array) => {
@@ -511,8 +515,8 @@ function attach(
       socket.heard();
     });
   }
-  // While a message is unfinished, pings and pongs do not reset the heartbeat timeout. So a client cannot
-  // keep its message unfinished forever by answering pings.
+  // While a message is only partly received, pings and pongs do not reset the heartbeat timeout. Otherwise a
+  // client could stall in the middle of a message and stay connected forever.
   const heard = (): void => {
     if (meter.unfinishedBytes === 0) socket.heard();
   };

@@ -22,9 +22,9 @@ const SILENCE_MS = 2_000;
 /** How long the listener may take to accept the test connection that `watchSilence()` opens. */
 const ACCEPT_MS_MAX = 1_000;
 /**
- * `watchSilence()` waits at least this many turns of the event loop for the listener to accept the test
- * connection. `ACCEPT_MS_MAX` alone is not enough: in an overloaded process, a single turn may take longer
- * than that, and timers fire before connections are accepted.
+ * The minimum number of event loop turns that `watchSilence()` waits for its test connection to be accepted.
+ * In an overloaded process, `ACCEPT_MS_MAX` can expire within one turn, before the listener has had a chance
+ * to accept.
  */
 const ACCEPT_TURNS_MIN = 10;
 
@@ -109,7 +109,7 @@ function watchSilence(
   if (state !== "granted") return undefined;
   let isSilent = false;
   /**
-   * The timer that reopens the listener if the listener does not accept the test connection in time. Undefined
+   * The timeout for a test connection to the listener. When it expires, the listener is reopened. Undefined
    * while no test is running.
    */
   let giveUp: Timer | undefined;

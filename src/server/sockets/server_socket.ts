@@ -68,7 +68,7 @@ export class ServerSocket implements Socket {
   #state: "open" | "closing" | "ended" = "open";
   #events: SocketEvents | undefined;
   #cut: Timer | undefined;
-  /** How many checks have passed since something last arrived from the client. */
+  /** The number of heartbeat checks since data last arrived from the client. */
   #silentChecks = 0;
   readonly #heartbeat: Bytes | undefined;
   /**
@@ -196,7 +196,7 @@ export class ServerSocket implements Socket {
     this.terminate();
   }
 
-  /** Counts messages and bytes that have arrived. Pauses reading if the client exceeds its allowance. */
+  /** Counts messages and bytes that have arrived. Pauses reading if the client exceeds its rate limit. */
   arrived(messages: number, bytes: number): void {
     if (this.#pace === undefined || this.#state === "ended") return;
     this.#allowance ??= new Allowance(this.#pace);
@@ -246,8 +246,8 @@ export class ServerSocket implements Socket {
    */
   check(): void {
     if (this.#state !== "open") return;
-    // A paused socket neither reads nor answers the client's pings. Sends a heartbeat so that the client does
-    // not conclude that the server is dead.
+    // While reading is paused, the client's pings go unanswered. Send a heartbeat, so that the client knows
+    // the server is alive.
     if (this.#wasPaused && this.#heartbeat !== undefined) this.send(this.#heartbeat);
     this.#wasPaused = this.#paused;
     this.#silentChecks++;
@@ -321,10 +321,7 @@ export class ServerSocket implements Socket {
   }
 }
 
-/**
- * Whether `data` has more than `bytesMax` bytes. Measures a text only if its length in UTF-16 units does not
- * already give the answer.
- */
+/** Whether `data` has more than `bytesMax` bytes. Strings are measured in UTF-8. */
 export function isLonger(data: string | Uint8Array, bytesMax: number): boolean {
   if (typeof data !== "string") return data.byteLength > bytesMax;
   if (data.length > bytesMax) return true;

@@ -141,7 +141,7 @@ describe("nodes with 512 MB of memory and 1,024 file descriptors", () => {
   );
 
   test.each(RUNTIMES)(
-    "a node on %s accepts a new peer while it gets 1,360 hostile connections a second",
+    "a node on %s accepts a new peer during a flood of 1,360 hostile connections per second",
     async (runtime) => {
       const flooded = await AttackedNode.start(runtime, "flooded", []);
       const perSecond = 1_360;

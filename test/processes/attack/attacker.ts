@@ -1,7 +1,6 @@
 /**
- * Opens hostile connections to nodes. The rate is steady, so that this process does not starve the nodes of
- * CPU time. Runs on Node for a limited time. The environment variable FLOTILLA_ATTACKER contains an
- * `AttackerJob` as JSON.
+ * A Node program that opens hostile connections to nodes. It limits its rate to leave CPU time for the nodes.
+ * The environment variable FLOTILLA_ATTACKER contains an `AttackerJob` as JSON.
  */
 import { connect, type Socket } from "node:net";
 import process from "node:process";
@@ -21,10 +20,7 @@ export interface AttackerJob {
 
 const TICK_MS = 10;
 const MESSAGE_BYTES = 1_000_000;
-/**
- * How many messages of 64 KiB a client asks for and does not read. Together, they do not fit into the buffers
- * of the kernel.
- */
+/** How many 64 KiB messages a client requests without reading them. Enough to fill the kernel's buffers. */
 const WISHES = 100;
 const FLOOD_MS = 250;
 /** A batch of one-byte messages. A flooding client sends one batch every `FLOOD_MS`. */

@@ -14,8 +14,8 @@ interface HonestClient {
 }
 
 /**
- * Clients that each send numbered messages to a client of the next node. This class counts missing messages
- * and measures latency.
+ * A ring of clients in which each client sends numbered messages to the next. Counts missing messages and
+ * measures latency.
  */
 export class HonestClients implements Disposable {
   /** Each client sends to the next one in this list, and the last one to the first. */

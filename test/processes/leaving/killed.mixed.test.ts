@@ -71,8 +71,8 @@ for (const mesh of share(MESHES, 0, MESHES.length)) {
         expect(leaving.runs).toBe(true);
         await killed.kill();
         if (killed !== leaving) await leaving.left();
-        // Restarts both the leaving node and the killed node. Without a working redirect, a plain WebSocket
-        // client only retries its original node, which may be either of the two.
+        // Restarts the leaving node and the killed node. Their plain WebSocket clients may have no working
+        // redirect, and can then reconnect only to their original node.
         await Promise.all([...new Set([leaving, killed])].map((node) => node.start(fleet.others(node))));
         await fleet.whole();
         await until("all clients are connected", () => fleet.connected === CLIENTS, BACK_MS);

@@ -107,7 +107,7 @@ export interface Account {
   readonly repeated: number;
   readonly reordered: number;
   readonly worstGapMs: number;
-  /** How many clients did not get the final message, which `account()` sends to all of them. */
+  /** How many clients missed the final message that `account()` sends to every client. */
   readonly unreached: number;
 }
 

@@ -51,8 +51,8 @@ export class Listener {
   }
 
   #join(node: string): void {
-    // `subscribed` also fires after the client's node was cut off from other nodes. The client has not
-    // reconnected in that case, so no new `Stay` begins.
+    // A partition between nodes can make `subscribed` fire again although the client has not reconnected. In
+    // that case, the current `Stay` continues.
     if (this.stays.at(-1)?.to !== Infinity) this.stays.push({ node, from: Date.now(), to: Infinity });
   }
 

@@ -96,7 +96,7 @@ describe("clients in simulated time", () => {
     expect(checkLinearizable(await simulated(6, faults, 2_000))).toMatchObject({ ok: false });
   });
 
-  test("after a client got an unexpected error, `failure` contains this error, and stop() rejects with it", async () => {
+  test("a client's unexpected error is reported by `failure` and by stop()", async () => {
     const clock = new SimClock();
     const broken = (): Promise<never> => Promise.reject(new TypeError("a bug"));
     const store: KeyValue = { get: broken, set: broken, delete: broken, compareAndSet: broken };
@@ -132,7 +132,7 @@ describe("History", () => {
     expect(moments.toSorted((a, b) => a - b)).toEqual(moments);
   });
 
-  test("a history also contains operations that have not ended, and gives them an unknown outcome", () => {
+  test("a history lists an unfinished operation with an unknown outcome", () => {
     const history = new History(clock, fateOf);
     void history.record(3, "k", { kind: "set", value: "a" }, () => new Promise(() => {}));
     expect(history.operations()).toMatchObject([{ client: 3, returnedAt: undefined, answer: undefined }]);

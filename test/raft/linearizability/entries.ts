@@ -1,4 +1,4 @@
-/** Tracks which operations on one key the search has not yet linearized, and which of them may come next. */
+/** The state of the linearizability search for one key: which operations remain, and which may come next. */
 import { type Interval, writtenRevision } from "./intervals.ts";
 
 /**
@@ -52,8 +52,8 @@ export class Entries {
   }
 
   /**
-   * Returns the intervals that can be next, in the order of their calls. An interval can be next if no other
-   * remaining interval ended before it began.
+   * Returns the intervals that can be linearized next, sorted by start time. An interval qualifies if no
+   * remaining interval ended before its start.
    */
   minimal(): number[] {
     const found: number[] = [];

@@ -140,7 +140,8 @@ export class HttpKeyValue implements KeyValue {
         },
       );
       sent.on("error", (error: Error & { code?: string }) => {
-        // Only a refused connection proves that nothing was sent. Bun's code is `ConnectionRefused`.
+        // Only a refused connection proves that nothing was sent. Bun reports this error as
+        // `ConnectionRefused`.
         const refused = error.code === "ECONNREFUSED" || error.code === "ConnectionRefused";
         fail(refused ? "refused" : "unknown", error.message);
       });

@@ -25,7 +25,7 @@ export interface Wrong {
 
 export type Intervals = { readonly intervals: readonly Interval[] } | Wrong;
 
-/** The first read of a value, and the revision that it showed. */
+/** The first read that returned a given value. */
 interface Reading {
   readonly returnedAt: number;
   readonly revision: number | undefined;
@@ -93,7 +93,7 @@ export function writtenRevision({ answer }: Interval): number | undefined {
 
 /**
  * An operation whose answer contains a revision. The operation took effect between the times `from` and `to`.
- * Both times are copied from `interval`; for a write, `disorderOf()` may then move them closer together.
+ * This range initially equals `interval`. For a write, `disorderOf()` may narrow the range.
  */
 interface Shown {
   readonly interval: Interval;
@@ -141,8 +141,8 @@ function clashOf(shown: readonly Shown[]): Wrong | undefined {
 }
 
 /**
- * Narrows the time interval of each write, using the order of the revisions. Returns an explanation if an
- * interval then ends before it begins.
+ * Checks that the order of the revisions agrees with real time, and returns any violation. Also narrows
+ * `from` and `to` of each write to fit that order.
  */
 function disorderOf(shown: readonly Shown[]): Wrong | undefined {
   let latestCall: Shown | undefined, earliestReturn: Shown | undefined;

@@ -26,9 +26,8 @@ export interface Step {
  * Returns the register after `step`, or the same object if nothing changes. Returns undefined if `step` is
  * not possible now.
  *
- * To prune the search, also returns undefined if a `set` or an unanswered `delete` would overwrite a write
- * that nobody has observed (see `Register.unseen`). The search also tries the order without the unobserved
- * write, and that order gives the same result.
+ * To prune the search, a `set` or an unanswered `delete` may not overwrite an unobserved write (see
+ * `Register.unseen`). This is safe because the search also tries leaving out the unobserved write.
  */
 export function after(register: Register, { call, answer }: Step): Register | undefined {
   switch (call.kind) {
@@ -52,8 +51,8 @@ export function after(register: Register, { call, answer }: Step): Register | un
 }
 
 /**
- * Updates the register with what a read-only operation saw. Returns undefined if `answer` contradicts the
- * register.
+ * Returns the register, updated with the `answer` of a read-only operation. Returns undefined if the answer
+ * contradicts the register.
  */
 function observed(register: Register, answer: Answer | undefined): Register | undefined {
   switch (answer?.kind) {

@@ -38,8 +38,8 @@ interface Frame {
   options: readonly number[];
   next: number;
   /**
-   * Whether the search now tries writes with an unknown outcome. It tries them only if no other operation
-   * leads to a solution.
+   * Whether `options` has been switched to the writes with an unknown outcome. The search tries these writes
+   * last.
    */
   widened: boolean;
 }
@@ -116,7 +116,7 @@ function takeWhatChangesNothing(list: Entries, before: Register): Register {
       if (next === undefined || !isSame(next, register)) continue;
       register = next;
       list.take(index);
-      // Taking this operation may unblock operations that had to come after it.
+      // This operation is now linearized, which may unblock later operations.
       again = true;
     }
   }
@@ -155,8 +155,8 @@ function uncertainOptions(list: Entries, register: Register): number[] {
 }
 
 /**
- * Returns whether `step` would observe a write if it ran directly after that write. Used for writes whose
- * outcome is unknown. `before` is the register before the write, and `written` is the register after it.
+ * Returns whether `step`, run directly after a write, would observe that write. Used for writes whose outcome
+ * is unknown. `before` is the register before the write, and `written` is the register after it.
  */
 function shows(before: Register, written: Register, step: Step): boolean {
   const next = after(written, step);

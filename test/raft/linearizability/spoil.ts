@@ -1,11 +1,8 @@
-/**
- * Ways to change one answer of a linearizable history so that the history is certainly no longer
- * linearizable.
- */
+/** Functions that make a history non-linearizable by changing one answer. */
 import { type Random, randomBelow } from "../../../src/lib/random.ts";
 import type { Answer, Operation } from "./operation.ts";
 
-/** An operation of the history and its new answer. */
+/** An operation in the history, and the wrong answer that replaces its real answer. */
 interface Change {
   readonly operation: Operation;
   readonly answer: Answer;

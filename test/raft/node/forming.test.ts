@@ -123,7 +123,7 @@ describe("node lists that differ", () => {
     await sim.stop();
   });
 
-  test("if two single-node clusters meet and both have data, one stops accepting writes and reports both node lists", async () => {
+  test("when two single-node clusters with data discover each other, one of them stops accepting writes and reports why", async () => {
     const sim = new SimRaft(8);
     sim.hub.partition([["a"], ["b"]]);
     const a = await sim.node("a");

@@ -1,6 +1,6 @@
 /**
- * Invalid messages of a peer that knows the cluster's secret. They may end the session with that peer, but
- * must not change a node's membership or its disk.
+ * Tests invalid messages from a peer that knows the cluster's secret. Such a message may end the session, but
+ * must not change the receiver's membership or disk.
  */
 import { describe, expect, test } from "bun:test";
 import { type Bytes, concatBytes, unhex, utf8 } from "../../../src/lib/bytes.ts";
@@ -58,7 +58,7 @@ describe("a hostile peer", () => {
     const clusterId = c.clusterId ?? "";
     for (const again of [true, false]) {
       for (const raftId of [c.raftId, b.raftId]) {
-        // A former leader could send this frame if it does not know yet that node c is a member.
+        // A deposed leader that has not heard of node c's membership could send this frame.
         say(a, c, encodeFrame({ kind: "retire", clusterId, lineage: [], raftId, index: 1, again }));
       }
     }

@@ -243,8 +243,8 @@ describe("the replicated map", () => {
       const writes = Array.from({ length: 300 }, () => writer.map.set("k", new Uint8Array(1_000)));
       await sim.settle(Promise.all(writes));
       expect(sim.clock.now() - from).toBeGreaterThan(1_000);
-      // This last write commits after any duplicates of the earlier proposals, so duplicates would raise the
-      // commit index that is checked below.
+      // One more write makes sure that any duplicate proposals are committed before the test checks the
+      // commit index.
       await sim.settle(writer.map.set("k", "v"));
       expect(leader.map.revision).toBe(revision + 301);
       expect(leader.raft.view().commitIndex).toBe(before + 301);
@@ -263,13 +263,13 @@ describe("the replicated map", () => {
     await sim.settle(
       Promise.all(Array.from({ length: 10 }, () => writer.map.set("k", new Uint8Array(900_000)))),
     );
-    // If the proposal had been lost, the node would have retried it only after 500 ms.
+    // A lost proposal is retried after 500 ms, so finishing sooner shows that none was lost.
     expect(sim.clock.now() - from).toBeLessThan(500);
     expect(leader.raft.view().commitIndex).toBe(before + 10);
     await sim.stop();
   });
 
-  test("a leader sends a large entry once, even if small writes follow while it is in flight", async () => {
+  test("a leader does not resend a large entry that is in flight when small writes follow", async () => {
     const sim = new SimRaft(48, { packetBytesMax: 8_192, faults: { latencyMs: 20 } });
     const nodes = await sim.listed(["a", "b", "c"]);
     const leader = await sim.led();

@@ -189,7 +189,7 @@ describe("members", () => {
     await sim.stop();
   });
 
-  test("before stopping, a node without a disk transfers the replicated state to a new node", async () => {
+  test("a node without disk storage hands the replicated state over to a new node when it shuts down", async () => {
     const sim = new SimRaft(29), a = await sim.node("a");
     await sim.led();
     await sim.settle(a.map.set("k", "v"));

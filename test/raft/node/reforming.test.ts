@@ -26,7 +26,7 @@ describe("nodes without a disk", () => {
     await sim.stop();
   });
 
-  test("if two of three nodes without a disk restart at once, the cluster is re-formed with the state of the third", async () => {
+  test("if two of three diskless nodes restart together, the cluster is re-formed from the third node's state", async () => {
     const sim = new SimRaft(12);
     const [a, b, c] = await sim.listed(["a", "b", "c"]) as [SimRaftNode, SimRaftNode, SimRaftNode];
     await sim.led();
@@ -231,7 +231,7 @@ describe("nodes with a disk", () => {
     await sim.stop();
   });
 
-  test("a node stays a member if it stops while its disk is full", async () => {
+  test("a node with a full disk remains a cluster member after leave()", async () => {
     const sim = new SimRaft(20);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true });
     const leader = await sim.led();

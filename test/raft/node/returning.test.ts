@@ -61,7 +61,7 @@ describe("a voter whose disk fails", () => {
 });
 
 describe("a node that returns", () => {
-  test("a returning node receives a large state even while streams use the whole bandwidth", async () => {
+  test("a restarted node receives a large snapshot even while streams use the whole bandwidth", async () => {
     const faults = { latencyMs: 2, bytesPerSecond: 50_000_000 };
     const sim = new SimRaft(63, { features: ["lossless"], faults });
     const nodes = await sim.listed(["a", "b", "c"]);
@@ -155,7 +155,7 @@ describe("a node that returns", () => {
     await sim.stop();
   });
 
-  test("a cluster is re-formed even if one node restarts with an outdated disk from that cluster", async () => {
+  test("a cluster is re-formed even if one node restarts with an old copy of its disk", async () => {
     const sim = new SimRaft(56);
     const nodes = await sim.listed(["a", "b", "c"], { disk: true }) as Three;
     const [a, b, c] = nodes;

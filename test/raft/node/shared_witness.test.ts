@@ -29,7 +29,7 @@ async function leadAt(sim: SimRaft, node: SimRaftNode): Promise<void> {
 }
 
 describe("a witness in Redis", () => {
-  test("if one of two nodes with a witness in Redis crashes, the other continues with all acknowledged writes", async () => {
+  test("a two-node cluster with a Redis witness loses no acknowledged write when the leader crashes", async () => {
     const { sim, nodes: [a, b] } = await recorded(51);
     for (let round = 1; round <= 20; round++) {
       expect(await sim.settle(b.map.set(`k${round}`, "v"))).toBe(round);

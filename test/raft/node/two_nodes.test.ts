@@ -8,10 +8,7 @@ const IDS = ["a", "b"];
 /** The process of the slow node alternately stops for `STILL_MS` and runs for `GOING_MS`. */
 const STILL_MS = 70;
 const GOING_MS = 30;
-/**
- * If the slow node is elected, it must transfer leadership within this time. The transfer starts once the
- * fast node has been rated as clearly the better leader for two seconds.
- */
+/** If the slow node is elected, it must transfer leadership to the fast node within this time. */
 const SETTLED_MS = 15_000;
 
 /** Delays the timers of `node`, like those of an overloaded process. */

@@ -1,7 +1,7 @@
 /**
- * Injects random faults into a cluster of complete nodes, in virtual time. Nodes are killed, wiped,
- * disconnected and paused. Some restart with an old or a full disk, and sometimes several leave together.
- * Meanwhile, each node writes, and the guarantees of Raft are checked.
+ * Injects random faults into a simulated cluster, and checks Raft's guarantees while every node writes. Nodes
+ * are killed, wiped, disconnected and paused. Some restart with stale data or with a full disk. Sometimes
+ * several nodes leave together.
  */
 import { fromUtf8 } from "../../../src/lib/bytes.ts";
 import { sleep } from "../../../src/lib/clock.ts";
@@ -257,7 +257,10 @@ class Run {
     this.#demand();
   }
 
-  /** Wipes each node that logs an error about an old disk, as an operator would do. */
+  /**
+   * Acts as the operator: wipes and restarts each node that logs "one node probably started with an old
+   * disk".
+   */
   async #setAsideOldDisks(): Promise<void> {
     for (const node of this.#nodes) {
       const isLed = this.#nodes.some(({ raft, clusterId }) => raft.isLeader && clusterId !== node.clusterId);

@@ -6,7 +6,7 @@ import { Replica } from "../state/replica.ts";
 
 const SECOND: StateChange = { revision: 2, key: "k", value: utf8("second") };
 
-/** A state in which one key was written once. */
+/** Returns a new replica in which the key `k` is set to `value`. */
 function written(value: string): Replica {
   const replica = new Replica();
   replica.set("k", value);

@@ -82,7 +82,7 @@ describe("a witness process", () => {
     ["neither", [["a"], ["b"], ["w"]]],
   ];
   test.each(cuts)(
-    "of two disconnected nodes, only the one that reaches the witness process accepts writes (here: %s)",
+    "when two nodes are partitioned, a node accepts writes only if it reaches the witness (reached by: %s)",
     async (_, cut) => {
       const { sim, nodes: [a, b, w] } = await witnessed(33, { disk: true });
       if ((await sim.led()) !== a) await sim.settle(a.raft.transferLeadership("a"));
@@ -190,7 +190,7 @@ describe("a witness process", () => {
     await sim.stop();
   });
 
-  test("two nodes with a witness keep a leader if they crash in turn and are replaced under new nodeIds", async () => {
+  test("a two-node cluster with a witness stays writable when its nodes are replaced one at a time with new nodeIds", async () => {
     const options = { voterReplaceAfterMs: 5_000, witness: "w" };
     const { sim, nodes: [a, b, w] } = await witnessed(42, options);
     let [oldest, other] = [a, b];

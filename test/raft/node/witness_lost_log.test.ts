@@ -168,8 +168,8 @@ describe.each(["process", "redis"])("two nodes with a witness (%s)", (kind) => {
   test(
     "the nodes elect a leader again after the leader was killed during writes and restarted without its log",
     async () => {
-      // Seed 8 makes the nodes re-form their cluster, so both `npm test` and `npm run verify` include that
-      // seed.
+      // The test expects the nodes to re-form their cluster in at least one run. Seed 8 causes that, so the
+      // range must include 8.
       const first = scale(7, 1), last = scale(8, 150);
       let slowestMs = 0, reformed = 0;
       for (let seed = first; seed <= last; seed++) {

@@ -61,7 +61,7 @@ describe("three nodes of three runtimes", () => {
   );
 
   test(
-    "a cluster with storage keeps its state through a crash of all nodes and the later loss of one disk at a time",
+    "a cluster with storage keeps its state when all nodes crash and then lose their disks one by one",
     async () => {
       await using fleet = await StateFleet.start(RUNTIMES, { storage: true });
       const ledger = new Ledger();
@@ -86,7 +86,7 @@ describe("three nodes of three runtimes", () => {
   );
 
   test(
-    "a cluster without storage keeps its state through rolling restarts and when two of its three nodes restart together",
+    "a cluster without storage keeps its state through restarts as long as one node stays up",
     async () => {
       await using fleet = await StateFleet.start(RUNTIMES);
       const ledger = new Ledger();

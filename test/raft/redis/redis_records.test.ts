@@ -89,7 +89,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
   );
 
   test(
-    "clusters with different names have separate witness records, and the keys in Redis contain no cluster names",
+    "witness records in Redis are kept separate by cluster name, under hashed keys",
     async () => {
       const [one, two] = [recordsAt(redis.url, "one"), recordsAt(redis.url, "two")];
       await insist(() => two.read(CLUSTER, 4));
@@ -132,7 +132,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
   }, START_MS);
 
   test(
-    "a witness record from before a restart of Redis counts as lost, even if it was restored from a dump",
+    "a Redis restart invalidates a witness record, even if the record is restored from a dump",
     async () => {
       const records = recordsAt(redis.url);
       await insist(() => records.create(CLUSTER, 7, "1 0 0 0"));
@@ -150,7 +150,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
   );
 
   test(
-    "witness records can be used again after a lost connection to Redis, and each loss is logged once",
+    "witness records can be read again after a Redis outage",
     async () => {
       const warnings: string[] = [];
       const records = recordsAt(redis.url, "test", warnings);

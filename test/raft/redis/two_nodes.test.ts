@@ -1,4 +1,4 @@
-/** Two nodes with a witness in a real Redis, in real time. */
+/** Tests a two-node cluster whose witness is a real Redis server. Uses the real clock. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { every, systemClock, type Timer } from "../../../src/lib/clock.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
@@ -116,7 +116,10 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
     return answer;
   };
 
-  /** Waits until writes change the witness record. This shows that the witness is now a member. */
+  /**
+   * Waits until the witness is a member. Detects this by checking that writing to the map changes the witness
+   * record.
+   */
   const followed = async (pair: Pair): Promise<void> => {
     const values = async (): Promise<string> => {
       const keys = await ask(["KEYS", "flotilla:*"]) as string[];

@@ -16,7 +16,7 @@ import { type Command, type Directive, numberFrom, ScriptError, valuesOf } from 
 
 const VOTES: Record<VoteResult, string> = { won: "VoteWon", lost: "VoteLost", pending: "VotePending" };
 
-/** The digit that etcd prints for each vote in its "mismatched input" error. */
+/** Maps each vote to a digit, because etcd's "mismatched input" error prints votes as digits. */
 const AS_NUMBERS: Readonly<Record<string, string>> = { _: "0", n: "1", y: "2" };
 
 export function runQuorum({ command }: Directive): string {
@@ -71,9 +71,8 @@ function decide(
 }
 
 /**
- * Returns `result`. The quorums in `others` are equivalent (for example, with the halves of a joint
- * configuration swapped) and must give the same result. Any result that differs is prepended to the returned
- * text, which makes the script fail.
+ * Checks that each quorum in `others` also gives `result`. Returns `result`, preceded by one line per
+ * mismatch. Any such line makes the script fail.
  */
 function differing(
   result: string,

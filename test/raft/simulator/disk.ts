@@ -13,7 +13,10 @@ export type Write =
   | { readonly type: "hard-state"; readonly hardState: HardState }
   | { readonly type: "compact"; readonly snapshot: Snapshot; readonly keepFrom: number };
 
-/** One view of the disk's content: either including the writes in the cache, or only the durable writes. */
+/**
+ * A copy of the disk's content. A disk has two layers: one with all writes, and one with only the durable
+ * writes.
+ */
 class Layer {
   hardState: HardState | undefined;
   snapshot: Snapshot | undefined;

@@ -1,4 +1,7 @@
-/** All committed entries, and the state and the configuration that every member must have at each index. */
+/**
+ * Records all committed entries. For each log index, also records the state and configuration that every
+ * member must have.
+ */
 import { changeConfiguration } from "../../../src/raft/core/conf_change.ts";
 import {
   type Configuration,
@@ -24,7 +27,7 @@ export class History {
   readonly #confStates: { readonly index: number; readonly confState: string }[] = [];
   #configuration: Configuration = EMPTY_CONFIGURATION;
 
-  /** Starts the history at the members' initial state. All entries up to its index count as committed. */
+  /** Starts the history at the members' initial state. All entries in that state count as committed. */
   constructor({ index: last, term, hash, confState }: AppliedState) {
     for (let index = 0; index <= last; index++) {
       this.#committed.push({ entry: undefined, term: index === 0 ? 0 : term, byTerm: 0, hash });

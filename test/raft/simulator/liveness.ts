@@ -24,8 +24,8 @@ interface Answered {
 }
 
 /**
- * Checks that the cluster recovers, and throws if it does not. Returns false without a check if no quorum can
- * be repaired or if the plan disables pre-vote.
+ * Repairs a quorum of machines and checks that the cluster recovers. Throws if it does not. Skips the check
+ * and returns false if no quorum is possible or the plan disables pre-vote.
  *
  * Without pre-vote, recovery depends on chance. Suppose that voter A lacks entries and knows only an older
  * configuration. It campaigns again and again, which raises its term. Candidate B needs A's vote, but never

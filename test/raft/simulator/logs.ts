@@ -8,7 +8,9 @@ import { type Machine, stateOf } from "./machine.ts";
 
 export class Logs {
   readonly #history: History;
-  /** Every entry that was ever in a log, by term and index, with the term of the entry before it. */
+  /**
+   * Every entry that was ever in a log, keyed by term and index. `before` is the term of the preceding entry.
+   */
   readonly #entries = new Map<number, { readonly entry: Entry; readonly before: number }>();
   /** The index of the latest configuration change in each log. */
   readonly #lastChange = new Map<RaftId, number>();

@@ -49,8 +49,8 @@ function nextChange(world: World, configuration: Configuration): ConfChange | un
   if (isJoint(configuration)) return { transition: "auto", steps: [], context: NOTHING };
   const lost = lostMembers(world.machines, configuration);
   if (lost.length > 0) return replacement(world, configuration, lost);
-  // A member that has lost its disk must be replaced before any other change. If this leader's configuration
-  // is outdated and lacks that member, the operator waits.
+  // A member that has lost its disk must be replaced before any other change. A leader with an outdated
+  // configuration may not know that member and so cannot replace it. The operator then proposes nothing.
   if (lostMembers(world.machines, world.history.configuration).length > 0 || world.plan.changeEveryMs === 0) {
     return undefined;
   }

@@ -74,7 +74,7 @@ describe("encoding of commands", () => {
     expect(command).toEqual({ kind: "delete", key });
   });
 
-  test("encoding adds less than 32 bytes to a small key and value", () => {
+  test("the encoding overhead of a small `set` command is less than 32 bytes", () => {
     const command: Command = { kind: "set", key: "k".repeat(20), value: new Uint8Array(100) };
     const bytes = encodeEnvelope({ session: 2 ** 52, sequence: 70_000, doneBelow: 69_000, command });
     expect(bytes.byteLength).toBeLessThan(20 + 100 + 32);

@@ -164,7 +164,7 @@ describe("limits of the map", () => {
     expect(replica.restored().state.stateBytes).toBe(replica.state.stateBytes);
   }, 20_000);
 
-  test("stateBytes is correct after every write, delete, lease and release", () => {
+  test("stateBytes stays correct as keys and leases are added and removed", () => {
     const replica = new Replica();
     replica.set("€", "1234");
     expect(replica.state.stateBytes).toBe(3 + 4 + ITEM_BYTES);

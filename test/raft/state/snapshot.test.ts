@@ -156,7 +156,7 @@ describe("a re-formed cluster", () => {
     expect(old.equals(before)).toBe(true);
   });
 
-  test("a re-formed cluster has only the given members, and counts all other former members as removed", () => {
+  test("re-forming a cluster marks a member as removed if it is not in the new member list", () => {
     const { state } = reformed(rich());
     expect([...state.members()]).toEqual([member(2), member(40)]);
     expect([1, 2, 3, 40].map((raftId) => state.isRemoved(raftId))).toEqual([true, false, true, false]);

@@ -34,7 +34,7 @@ describe("the history of WatchHub", () => {
     expect(since(hub, 7)).toEqual([8]);
   });
 
-  test("WatchHub reports changes from before its creation as compacted", () => {
+  test("a WatchHub reports `compacted` when asked for changes that are older than the hub", () => {
     const hub = filled(100, 103);
     expect([since(hub, 99), since(hub, 100)]).toEqual(["compacted", [101, 102, 103]]);
   });
@@ -52,7 +52,7 @@ describe("the history of WatchHub", () => {
     expect([since(hub, 4), since(hub, 5)]).toEqual(["compacted", [6, 7, 8, 9, 10, 11, 12]]);
   });
 
-  test("WatchHub drops all changes when a snapshot is restored", () => {
+  test("WatchHub discards its history when a snapshot is restored", () => {
     const hub = filled(0, 5);
     hub.restart(9);
     expect([since(hub, 5), since(hub, 9), hub.revision]).toEqual(["compacted", [], 9]);
@@ -68,7 +68,7 @@ describe("the history of WatchHub", () => {
 });
 
 describe("WatchHub.wake()", () => {
-  test("WatchHub.wake() calls watchers in the order in which they were added, until they are removed", () => {
+  test("WatchHub.wake() calls the current watchers in the order in which they were added", () => {
     const hub = filled(0, 1);
     const woken: string[] = [];
     const leaveA = hub.watch(() => woken.push("a"));

@@ -19,7 +19,7 @@ const KINDS: readonly (readonly [string, Kind])[] = [
   ["SQLite", { durable: true, open: () => openIn(emptyFolder()) }],
 ];
 
-/** Returns a `Ready` that contains only `parts`. */
+/** Returns a `Ready` with the given fields and defaults for the rest. */
 function ready(parts: Partial<Writable>): Writable {
   return { hardState: undefined, entries: [], snapshot: undefined, mustSync: true, ...parts };
 }
@@ -102,7 +102,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a commit index written on its own is readable at once and survives the next write", async () => {
+  test("a write that changes only the commit index is visible at once, and the next write does not undo it", async () => {
     const storage = await filled();
     storage.write(ready({ hardState: { term: 3, vote: 2, commit: 5 }, mustSync: false }));
     expect(storage.initialState().hardState).toEqual({ term: 3, vote: 2, commit: 5 });
@@ -111,7 +111,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("the compaction of a log keeps the snapshot, and the entries after the given index", async () => {
+  test("compact() stores the snapshot and drops the entries up to the given index", async () => {
     const storage = await filled();
     storage.compact(snapshotOf(4, 2), 2);
     expect(contentOf(storage)).toMatchObject({ first: 3, last: 5, before: 1, snapshot: snapshotOf(4, 2) });
@@ -180,7 +180,7 @@ describe.each(KINDS)("storage in %s", (_name, kind) => {
     storage.close();
   });
 
-  test("a storage refuses begin() for its current cluster, because forgetting its vote would allow two votes in one term", async () => {
+  test("a storage refuses begin() for the cluster that it already belongs to", async () => {
     const storage = await filled();
     refuses(
       storage,

@@ -44,7 +44,7 @@ function write(storage: RaftStorage, index: number, text?: string): void {
   storage.write({ hardState, entries: [normal(index, 1, text)], snapshot: undefined, mustSync: true });
 }
 
-/** Too large for the simulated full disk, so writing it fails mid-transaction. */
+/** A value that does not fit on the simulated disk. Writing it fails in the middle of a transaction. */
 const LARGE = "x".repeat(1_000_000);
 const CHANGES: readonly (readonly [string, (storage: RaftStorage) => void])[] = [
   ["write of entries", (storage) => write(storage, 4, LARGE)],

@@ -67,7 +67,7 @@ describe("the file of a member's storage", () => {
     again.close();
   });
 
-  test("a storage file keeps its raftId across reopening and begin(), and gets a new raftId on reset()", async () => {
+  test("a storage file keeps its raftId until reset() is called", async () => {
     const folder = emptyFolder();
     const first = await openIn(folder);
     first.close();
@@ -117,14 +117,14 @@ describe("the file of a member's storage", () => {
     again.close();
   });
 
-  test("without `mustSync`, a new vote is written to the file at once, but a new commit index is deferred until the next write to the file", async () => {
+  test("without `mustSync`, write() defers a new commit index but not a new vote", async () => {
     const folder = emptyFolder();
     const storage = await openIn(folder);
     const write = (term: number, commit: number, entries: readonly Entry[] = []): void =>
       storage.write({ hardState: { term, vote: 2, commit }, entries, snapshot: undefined, mustSync: false });
     /**
-     * Returns the hard state that would remain if the process was killed now. As a side effect, copying the
-     * files releases SQLite's lock on them, which does not matter in this test.
+     * Returns the hard state that would survive a crash now, by opening a copy of the files. Copying releases
+     * SQLite's file locks, which is harmless in this test.
      */
     const left = async (): Promise<unknown> => {
       const copy = emptyFolder();

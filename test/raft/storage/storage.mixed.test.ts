@@ -59,7 +59,7 @@ class Expected {
 }
 
 test(
-  "every runtime can read all changes that a killed process had reported as stored, and finds no partial change",
+  "acknowledged changes survive when the writing process is killed, and every runtime can read them",
   async () => {
     const folder = emptyFolder();
     const expected = new Expected();

@@ -169,7 +169,7 @@ export class WitnessWorld {
   #deliverOne(): void {
     if (this.#mail.length === 0) return;
     const at = this.#random.float() < 0.5 ? 0 : randomBelow(this.#random, this.#mail.length);
-    // Some messages arrive twice, and some arrive at the witness together with later ones.
+    // Duplicates some messages, and batches some of the messages to the witness.
     const message = this.#random.float() < 0.1 ? this.#mail[at] as Message : this.#take(at);
     const batch = [message];
     while (message.to === WITNESS && this.#mail[0]?.to === WITNESS && this.#random.float() < 0.3) {

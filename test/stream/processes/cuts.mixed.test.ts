@@ -1,4 +1,4 @@
-/** Streams between processes while the connections between these processes are cut repeatedly. */
+/** Tests streams between processes whose links are cut repeatedly. */
 import { expect, test } from "bun:test";
 import { report } from "../../support/measure.ts";
 import { RUNTIMES } from "../../support/runtimes.ts";

@@ -1,4 +1,7 @@
-/** Uploads with `curl -T` to `PUT /api/streams`, for clients of another node. */
+/**
+ * In these tests, `curl -T` uploads to `PUT /api/streams` on one node, and a client of another node receives
+ * the stream.
+ */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
@@ -11,8 +14,8 @@ import { StreamFleet } from "./stream_fleet.ts";
 
 const BYTES = scale(64, 1_024) * 1_048_576;
 /**
- * The maximum number of bytes in flight between curl and the client. The kernel alone buffers up to 10 MiB
- * for each of three sockets. The rest is in the buffers of the nodes.
+ * The maximum number of bytes in flight between curl and the client. Allows for the nodes' buffers, and for
+ * up to 10 MiB of kernel buffers on each of the three hops.
  */
 const HELD_BYTES_MAX = 64 * 1_048_576;
 const STANDSTILL_MS = 500;

@@ -22,8 +22,8 @@ const CLUSTER_NAME = "tell-tale-cluster";
 const SECRET = "tell-tale-secret";
 const PAYLOAD = "tell-tale-payload";
 /**
- * `FORGED` is the number of packets that the attacker forges. `DROPPED` is the minimum that every node must
- * drop for each of three reasons: replayed, malformed and unencrypted.
+ * The attacker forges `FORGED` packets. Every node must drop at least `DROPPED` packets of each kind:
+ * replayed, malformed and unencrypted.
  */
 const FORGED = scale(800, 3_000);
 const DROPPED = scale(20, 100);
@@ -78,7 +78,7 @@ export function survivesAttacks(rabbitMq: () => RabbitMq): void {
   }
 }
 
-/** Registers the tests for a cluster over the brokers of `place`. */
+/** Registers the attack tests for one broker setup. */
 function attacks(place: Place): void {
   const start = async (
     cluster: BrokerCluster,
@@ -131,7 +131,7 @@ function attacks(place: Place): void {
       ]
         .filter((text) => forms(text).some((form) => read.includes(form)));
       expect(told).toEqual([]);
-      // One channel for each of the two nodes and one for discovery. Their names must all have the same form.
+      // Expect three channels: one per node and one for discovery. Their names must reveal nothing.
       const channels = [...new Set(published.map(({ channel }) => channel))];
       expect(channels.filter((channel) => !/^flotilla:[0-9a-f]{32}$/.test(channel))).toEqual([]);
       expect(channels.length).toBe(3);
@@ -224,8 +224,8 @@ function attacks(place: Place): void {
             "wrong-version": 0,
             "id-in-use": 0,
           });
-          // Does not check the count of packets from unknown senders, because a node's first packet can
-          // overtake the message that introduces the node.
+          // Ignores the counter of packets from unknown senders. Such packets also occur without an attack,
+          // when a node's first packet overtakes its discovery message.
           expect(node.stats().links.transport).toMatchObject({ forged: 0, "own-id": 0 });
         }
       }

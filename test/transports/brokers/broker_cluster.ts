@@ -32,7 +32,7 @@ interface Streaming {
   result: StreamResult | undefined;
 }
 
-/** The messages from one node to the client of another. */
+/** Tracks the messages that one node sends to a client on another node. */
 interface Flow {
   /** The sequence numbers of the received messages, in order of arrival. */
   readonly arrived: number[];
@@ -52,7 +52,7 @@ export interface BrokerNode {
 
 export class BrokerCluster implements AsyncDisposable {
   readonly nodes: BrokerNode[] = [];
-  /** The name is unique, because other clusters may use the same brokers. */
+  /** A random name keeps this cluster apart from other clusters on the same brokers. */
   readonly #clusterName = crypto.randomUUID();
   readonly #flows = new Map<string, Flow>();
   #sending: { cancel(): void } | undefined;

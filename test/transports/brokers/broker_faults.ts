@@ -9,7 +9,7 @@ import { until } from "../../support/until.ts";
 
 const ROUNDS = scale(1, 10);
 const ROUND_MS = 60_000;
-/** How many messages must arrive in each direction before and after the fault. */
+/** How many messages must arrive in each direction before the fault (`BEFORE`) and after it (`AFTER`). */
 const BEFORE: number = scale(15, 50);
 const AFTER: number = scale(15, 50);
 /**

@@ -60,7 +60,7 @@ export async function spyOnRabbitMq(rabbitMq: RabbitMq): Promise<Spy> {
     new AbortController().signal,
   );
   const channel = await client.channel();
-  // Wait for a confirmation after each message, as with Redis. Otherwise the spy would overload the broker.
+  // Enables publisher confirms, so that the spy cannot publish faster than the broker accepts messages.
   await channel.confirmSelect();
   const { name: queue } = await channel.queueDeclare("", { exclusive: true });
   await channel.queueBind(queue, "amq.rabbitmq.trace", "#");

@@ -1,6 +1,6 @@
 /**
- * Broker transports for the conformance suite, and clients that publish on the same brokers without the
- * secret.
+ * Sets up broker transports for the conformance suite. Also provides outsiders, which can publish on the
+ * brokers but do not know the cluster's secret.
  */
 import { hex } from "../../../src/lib/bytes.ts";
 import { systemClock } from "../../../src/lib/clock.ts";
@@ -55,7 +55,7 @@ async function harass(brokers: ReadonlySet<Broker>, channels: readonly string[])
           ? hex(random.bytes(round % 20))
           : kind + address + hex(random.bytes(round));
         // Skip packets (kind 0x11) that name a real node as their sender. Only the link layer can detect such
-        // a forgery, and this suite runs without it.
+        // a forgery, and this suite has no link layer.
         if (!message.startsWith("11") || !channels.includes(`flotilla:${address}`)) {
           await outsider.publish(channel, new Uint8Array(Buffer.from(message, "hex")));
         }

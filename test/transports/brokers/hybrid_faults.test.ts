@@ -1,6 +1,6 @@
 /**
- * Tests hybrid clusters while Redis or RabbitMQ fails, in real time. The nodes reach RabbitMQ through a
- * relay. `npm test` interrupts the relay instead of RabbitMQ itself, which other tests share.
+ * Tests hybrid clusters during Redis and RabbitMQ outages, in real time. The nodes reach RabbitMQ through a
+ * relay. In `npm test`, other tests use the same RabbitMQ server, so only the relay is interrupted.
  */
 import { afterAll, beforeAll, describe } from "bun:test";
 import { type AmqpRelay, startAmqpRelay } from "../../support/amqp_relay.ts";

@@ -1,4 +1,4 @@
-/** A cluster that reaches Redis over HTTP while the endpoint fails, in real time. */
+/** Tests how a cluster survives failures of Redis's HTTP endpoint. Uses the real clock. */
 import { afterAll, beforeAll, describe } from "bun:test";
 import { startUpstashServer } from "../../../examples/upstash_server.ts";
 import { listen, type Listener } from "../../../mod.ts";
@@ -106,7 +106,8 @@ describe.skipIf(withoutBrokers)("a cluster over Redis by HTTP", () => {
     await until(`${requests} requests`, () => front.requests >= requests, 20_000);
     front.mode = "passes";
   };
-  // To connect, each of the three nodes sends two requests: one for its own channel and one for discovery.
+  // One round of connection attempts makes six requests: each of the three nodes subscribes to its own
+  // channel and to the discovery channel.
   survivesFaults("redis by HTTP", () => ({ transportType: "redis", redisConnectionString: url }), [
     { what: "cuts every stream", harm: answers("passes", 0) },
     { what: "answers 429 to several attempts to connect", harm: answers(429, 18) },

@@ -98,7 +98,7 @@ describe("BrokerTransport", () => {
     expect(() => new Station(world, "a", { secret: undefined, dev: true })).not.toThrow();
   });
 
-  test("discovery over a broker ends soon after the first node answers, or after half a second if no node answers", async () => {
+  test("discovery over a broker waits up to half a second for the first node to answer", async () => {
     const { clock, broker } = await two();
     for (const [world, ms] of [[broker, 100], [new FakeBroker(clock), 500]] as const) {
       const late = new Station({ broker: world, clock }, "late");
@@ -193,7 +193,7 @@ describe("BrokerTransport", () => {
     expect([broker.open, clock.timers]).toEqual([0, 0]);
   });
 
-  test("a broker transport reconnects when its own test messages (echoes) stop coming back, but not when peers are merely idle", async () => {
+  test("a broker transport reconnects when the broker stops delivering messages, but not when peers are idle", async () => {
     const { clock, broker, a } = await two();
     await clock.advance(30_000);
     expect(broker.attempts.length).toBe(2);
@@ -265,8 +265,7 @@ describe("BrokerTransport", () => {
     await again.transport.start(again);
     await clock.advance(5);
     broker.mute = false;
-    // The new process has missed all introductions. The first message that it receives is a packet from node
-    // a.
+    // The restarted node b does not know node a yet, because the muted broker dropped the discovery messages.
     a.transport.send("b", utf8("who?"));
     await clock.runUntil(() => again.has("seen a"), 100);
     a.transport.send("b", utf8("it is me"));
@@ -275,7 +274,7 @@ describe("BrokerTransport", () => {
     expect(again.transport.counters()["unknown-sender"]).toBe(1);
   });
 
-  test("a broker transport logs once that another process uses its nodeId, and ignores that process", async () => {
+  test("a broker transport ignores another process with the same nodeId, and logs the conflict only once", async () => {
     const { clock, broker, a } = await two();
     const rival = new Station({ broker, clock }, "a");
     await rival.transport.start(rival);
@@ -288,7 +287,7 @@ describe("BrokerTransport", () => {
     expect(a.has("a: me")).toBe(false);
   });
 
-  test("a broker transport ignores forged discovery messages, and limits how many it decrypts per second", async () => {
+  test("a broker transport ignores forged discovery messages and rate-limits their decryption", async () => {
     const { clock, broker, a } = await two();
     const discovery = broker.published.find(({ message }) => message[0] === 0x12)?.channel;
     const note = broker.published.findLast(({ channel, message }) =>
@@ -359,7 +358,7 @@ describe("BrokerTransport", () => {
     await transport.stop();
   });
 
-  test("evicting a peer's old channel from the peer table does not remove the peer's new channel", () => {
+  test("the peer table keeps a peer's new broker channel when the old channel is evicted", () => {
     const peers = new BrokerPeers();
     for (const channel of ["former", "new"]) peers.introduce("a", channel);
     for (let guest = 1; guest < 4_096; guest++) peers.introduce(`guest ${guest}`, `channel ${guest}`);

@@ -13,7 +13,7 @@ test("startUpstashServer rejects when Redis is not running", async () => {
   await expect(startUpstashServer({ port: 0, redis, token: "T" })).rejects.toThrow("ECONNREFUSED");
 });
 
-describe.skipIf(withoutBrokers)("the HTTP server for Redis", () => {
+describe.skipIf(withoutBrokers)("the Upstash emulator", () => {
   let redis: Redis;
   let server: Listener;
   beforeAll(async () => {
@@ -31,7 +31,7 @@ describe.skipIf(withoutBrokers)("the HTTP server for Redis", () => {
     return [response.status, await response.json()];
   };
 
-  test("the HTTP server for Redis executes commands, pipelines and transactions of the official client", async () => {
+  test("the Upstash emulator executes commands, pipelines and transactions from the official client", async () => {
     const { Redis: Client } = await loadUpstash();
     const client = new Client({ url: server.url, token: "T", enableTelemetry: false });
     expect(await client.set("key", { deep: ["ä", 1] })).toBe("OK");
@@ -46,7 +46,7 @@ describe.skipIf(withoutBrokers)("the HTTP server for Redis", () => {
     expect(await client.lpush("key", 1).then(() => "done", (error) => String(error))).toContain("WRONGTYPE");
   });
 
-  test("the HTTP server for Redis sends published messages to subscribers as a stream", async () => {
+  test("the Upstash emulator sends published messages to subscribers as a stream", async () => {
     const { Redis: Client } = await loadUpstash();
     const client = new Client({ url: server.url, token: "T", enableTelemetry: false });
     const subscriber = client.subscribe<string>("odd/name with blanks");
@@ -66,13 +66,13 @@ describe.skipIf(withoutBrokers)("the HTTP server for Redis", () => {
     ["a body that is not a command", "/", '{"a":1}', "T", 400, undefined],
     ["a body that is not JSON", "/pipeline", "[[", "T", 400, undefined],
     ["another path", "/nowhere", "[]", "T", 404, undefined],
-  ])("the HTTP server for Redis rejects %s", async (_what, path, body, token, status, answer) => {
+  ])("the Upstash emulator rejects %s", async (_what, path, body, token, status, answer) => {
     const [got, json] = await post(path, body, token);
     expect([got, typeof (json as { error: unknown }).error]).toEqual([status, "string"]);
     if (answer !== undefined) expect(json).toEqual(answer);
   });
 
-  test("the HTTP server for Redis answers each command of a pipeline separately", async () => {
+  test("the Upstash emulator answers each command of a pipeline separately", async () => {
     expect(await post("/pipeline", '[["SET","a","1"],["INCR","a"],["NONSENSE"]]')).toMatchObject([
       200,
       [{ result: "OK" }, { result: 2 }, { error: expect.stringContaining("NONSENSE") }],
