@@ -21,8 +21,11 @@ export class ClientRights {
   #revocations = 0;
   /** How many times the client has sent new credentials. */
   #renewals = 0;
-  /** The channels listed in the client's identity. Subscribing to them needs no `authorize` call. */
-  #given: Map<string, MemberOptions>;
+  /**
+   * The channels listed in the client's identity. Subscribing to them needs no `authorize` call. A revoked
+   * channel keeps its key, with the value undefined, so that `renew()` does not report the channel as new.
+   */
+  #given: Map<string, MemberOptions | undefined>;
 
   constructor(
     serving: Serving,
@@ -43,7 +46,7 @@ export class ClientRights {
 
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
-    this.#given.delete(channel);
+    if (this.#given.has(channel)) this.#given.set(channel, undefined);
     this.#revocations++;
     for (const action of ["subscribe", "publish", "presence"] as const) {
       this.#rights.delete(keyOf(action, channel));
@@ -55,7 +58,7 @@ export class ClientRights {
    * lists and the old one did not.
    */
   renew(identity: Identity): string[] {
-    const earlier = givenBy(this.#identity);
+    const earlier = this.#given;
     this.#identity = identity;
     this.#renewals++;
     this.#rights.clear();

@@ -257,6 +257,15 @@ describe("new credentials", () => {
     ]);
   });
 
+  test("a renewal subscribes the client to a new channel even if authenticate reuses its `channels` object", async () => {
+    const channels = { removed: {} };
+    await using it = await world(() => false, { channels });
+    it.channels.removedFrom("removed");
+    it.channels.removedFrom("new");
+    await it.sim.settle(it.channels.renewed({ channels: Object.assign(channels, { new: {} }) }));
+    expect([await it.members("new"), await it.members("removed")]).toEqual([["alice"], []]);
+  });
+
   test("a client loses a forbidden subscription without waiting for authorize to check its other channels", async () => {
     await using it = await world(({ identity, name }) =>
       identity.tags === undefined || sleep(it.node.clock, 1_000).then(() => name !== "secret")
