@@ -248,6 +248,9 @@ export interface ClientChannel {
    * Sends a message to all subscribers, including this client if it has subscribed. The client need not be
    * subscribed. Rejects like `FlotillaClient.request()`, and also with `unauthorized` if the client may not
    * publish.
+   *
+   * Publications that are sent on one connection to one channel keep their order. After a reconnect, a new
+   * publication can overtake an earlier one that still waits for `authorize`. To prevent this, await each call.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
   /**
