@@ -73,6 +73,8 @@ export class Channel implements ClientChannel {
   readonly #presenceListeners = new Set<Unsubscribe>();
   /** Whether the latest subscribe request asked for `join` and `leave` events. */
   #wantsPresence = false;
+  /** Whether a pending subscribe request or retry will emit `subscribed` when it succeeds. */
+  #isSubscribing = false;
   #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
   #inFlight = 0;
@@ -170,6 +172,7 @@ export class Channel implements ClientChannel {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
+    this.#isSubscribing ||= isNew;
     this.#wantsPresence = this.#presenceListeners.size > 0;
     const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
     const number = ++this.#lastNumber;
@@ -179,7 +182,9 @@ export class Channel implements ClientChannel {
       if (this.#wanted !== wanted) return;
       wanted.resolve();
       wanted.wasGranted = true;
-      if (isNew) this.#events.emit("subscribed", { recovered: false });
+      if (!isNew) return;
+      this.#isSubscribing = false;
+      this.#events.emit("subscribed", { recovered: false });
     } catch (thrown) {
       const error = thrown as FlotillaError;
       // `node-lost` needs no retry here, because the client resubscribes whenever it reconnects.
@@ -199,12 +204,14 @@ export class Channel implements ClientChannel {
 
   /** Must be called when the client may have missed publications although it stayed connected. */
   missed(): void {
-    if (this.#wanted?.wasGranted) this.#events.emit("subscribed", { recovered: false });
+    if (this.#wanted === undefined || this.#isSubscribing) return;
+    this.#events.emit("subscribed", { recovered: false });
   }
 
   #enterLater(): void {
     const { clock, random } = this.#settings;
     this.#pause?.cancel();
+    this.#isSubscribing = true;
     this.#pause = clock.timer(Math.ceil(PAUSE_MS * (1 + random.float())), () => void this.#enter());
   }
 

@@ -201,6 +201,36 @@ test("a `missed` frame causes no `subscribed` event while the subscription is st
   client.close();
 });
 
+test("after a reconnect, a `missed` frame causes no `subscribed` event until the client has resubscribed", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ clock, reconnect: true });
+  await clock.advance(1);
+  const room = client.channel("news");
+  const subscribed = room.subscribe();
+  await accept(() => node.sockets[0]);
+  await subscribed;
+  let count = 0;
+  room.on("subscribed", () => void count++);
+  const countAfterMissed = async (): Promise<number> => {
+    await clock.advance(1);
+    node.sockets[1]?.say(encodeMissed());
+    await clock.advance(1);
+    return count;
+  };
+  node.sockets[0]?.lose(1006);
+  await clock.advance(1_000);
+  const inFlight = await countAfterMissed();
+  const [first] = subscriptions(node.sockets[1]);
+  node.sockets[1]?.say(encodeReply(first?.number ?? 0, new FlotillaError("handler-failed", "no database")));
+  const inPause = await countAfterMissed();
+  await clock.advance(5_000);
+  await accept(() => node.sockets[1], 2);
+  const granted = await countAfterMissed();
+  client.close();
+  expect({ inFlight, inPause, granted }).toEqual({ inFlight: 0, inPause: 0, granted: 2 });
+});
+
 test("the result of members() reflects the joins and leaves that arrive together with the node's reply", async () => {
   const { client, socket } = await connected();
   const member = (connectionId: string, userId: string | null): Member => (
