@@ -116,8 +116,10 @@ export class NodeRequests implements LinkService {
     for (const { queue, refused } of this.#peers.values()) {
       if (refused.delete(topic)) this.#sendTopic(queue.session, FORM.offer, 0, topic);
     }
+    let isRegistered = true;
     return () => {
-      if (this.#handlers.get(topic) === handler) this.#handlers.delete(topic);
+      if (isRegistered) this.#handlers.delete(topic);
+      isRegistered = false;
     };
   }
 

@@ -34,6 +34,17 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
+  test("removing a handler twice does not remove a later registration of the same function", async () => {
+    const { sim, a } = await three();
+    const handler = (): string => "here";
+    const remove = a.cluster.onNodeRequest("who", handler);
+    remove();
+    a.cluster.onNodeRequest("who", handler);
+    remove();
+    expect(await a.cluster.requestNode("a", "who", "")).toBe("here");
+    await sim.stop();
+  });
+
   test("requests to one node are handled in the order of the calls", async () => {
     const { sim, a, b } = await three();
     const seen: (string | Uint8Array)[] = [];
