@@ -101,13 +101,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   /**
-   * Adds a socket to `rooms`. A call on a closed adapter means that the application has reattached its
+   * Adds a socket to `rooms`. If a socket connects to a closed adapter, the application has reattached its
    * Socket.IO server, so the adapter registers again. Socket.IO gives adapters no other notice of a
    * reattached server.
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
-    if (this.#isClosed) this.#id = this.#servers.join(this);
-    this.#isClosed = false;
+    // A slow middleware may call `socket.join()` after `io.close()`. That socket is not in `sockets`.
+    if (this.#isClosed && this.nsp.sockets.has(socketId)) {
+      this.#id = this.#servers.join(this);
+      this.#isClosed = false;
+    }
     return super.addAll(socketId, rooms);
   }
 

@@ -478,6 +478,18 @@ describe("nodes", () => {
     client.disconnect();
   });
 
+  test("a closed server stays out of the cluster if a slow middleware calls socket.join()", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const pending = new Promise<typeof b.socket>((resolve) => b.io.use(resolve));
+    const client = connectTo(b.url);
+    const socket = await pending;
+    await b.io.close();
+    client.disconnect();
+    await socket.join("room");
+    expect(await a.io.sockets.adapter.serverCount()).toBe(2);
+  });
+
   test("events emitted while a server closes are delivered, even if its node shuts down immediately", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
