@@ -129,6 +129,17 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
+  test("a server whose port is not in PORTS accepts its own page", async () => {
+    const env = { PORTS: new URL(urls[1] as string).port };
+    const command = commandFor("bun", `${ROOT}/examples/chat.ts`, [`${await freePort()}`]);
+    const server = startChild(...command, { env });
+    servers.push(server);
+    const { page } = await browser.open((await server.waitFor(/Open (\S+)/))[1] as string);
+    // The page has not signed in, so it gets 4001. A refused origin would cause 1006.
+    expect(await closeCode(page)).toBe(4001);
+    await page.context().close();
+  }, PATIENCE_MS);
+
   test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
