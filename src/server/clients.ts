@@ -382,6 +382,8 @@ class Client implements ConnectionSink {
     const frame = request.topic === TOPIC.members
       ? this.#answer(request).then((data) => encodeReply(request.number, data))
       : this.#replies.to(request, () => this.#answer(request));
+    // A shutdown must wait for the handler even if the client disconnects before the reply.
+    this.#cluster.serving.handling(frame);
     return this.#cluster.serving.reply(this.#connectionId, this, frame);
   }
 

@@ -1,10 +1,11 @@
-/** An SDK client moves to another node while a publication is still on its way to that node. */
+/** Tests publications that are in flight while a node is drained or shuts down. */
 import { expect, test } from "bun:test";
-import { type Cluster, connect, type Published, silentLogger } from "../../mod.ts";
+import { type Cluster, connect, type FlotillaClient, type Published, silentLogger } from "../../mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { MemoryHub } from "../../transports/memory.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
+import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 
 function startNode(hub: MemoryHub, nodeId: string): Promise<ServedNode> {
@@ -43,4 +44,38 @@ test.each<[string, (cluster: Cluster, text: string) => Promise<Published>]>([
   await Promise.all([first, publish(a.cluster, "second")]);
   await until("the second message", () => heard.includes("second"));
   expect(heard).toEqual(["first", "second"]);
+});
+
+test.each<[string, (client: FlotillaClient) => Promise<unknown>]>([
+  ["a publication", (client) => client.channel("news").publish("bye")],
+  ["a request", (client) => client.request("bye")],
+  ["a message with `acknowledge`", (client) => client.send("bye", { acknowledge: true })],
+])("shutdown waits until %s is handled, even if the client has disconnected", async (_, send) => {
+  const clock = new SimClock();
+  const [called, database] = [Promise.withResolvers<void>(), Promise.withResolvers<true>()];
+  const authorize = (): Promise<true> => {
+    called.resolve();
+    return database.promise;
+  };
+  const handle = async (): Promise<void> => {
+    await authorize();
+    await node.cluster.channel("news").publish("bye");
+  };
+  await using node = await serveNode(
+    { nodeId: "a", clock, dev: true, raft: false, logger: silentLogger },
+    { authorize, onMessage: handle, onRequest: handle },
+  );
+  const heard: unknown[] = [];
+  node.cluster.channel("news").on("message", (data) => void heard.push(data));
+  await clock.runUntil(() => node.cluster.ready, 10_000);
+  const client = await connect(`${node.url}/ws`, { logger: silentLogger });
+  send(client).catch(() => {});
+  await called.promise;
+  client.close();
+  await until("the client has gone", () => node.cluster.view().connections.local === 0);
+  void node.cluster.shutdown();
+  await clock.advance(1_000);
+  database.resolve(true);
+  await clock.advance(1_000);
+  expect([heard, node.cluster.running]).toEqual([["bye"], false]);
 });
