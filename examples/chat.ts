@@ -60,12 +60,12 @@ const urls = [...new Set([port, ...PORTS])].map((each) => `ws://127.0.0.1:${each
 
 const server = createServer(async ({ method, url, headers }, response) => {
   const [, name] = /^POST \/sign-in\/(\w{1,20})$/.exec(`${method} ${url}`) ?? [];
-  if (!cluster.running) response.writeHead(503).end(); // the server is about to exit
-  else if (name !== undefined) {
+  if (name !== undefined) {
     // A real application would check a password. This one only refuses a name that somebody in the chat is
     // using.
-    const isTaken = (await cluster.user(name).connections()).length > 0;
-    if (isTaken) response.writeHead(409);
+    const connections = await cluster.user(name).connections().catch(() => null);
+    if (connections === null) response.writeHead(503); // the server is about to exit
+    else if (connections.length > 0) response.writeHead(409);
     else response.setHeader("set-cookie", await cookieFor(name));
     response.end();
   } else if (url === "/me") {

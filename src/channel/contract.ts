@@ -77,7 +77,7 @@ export interface Channel {
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication. Rejects with `not-found` if no node has
    * the connection, and with `backpressure` if the connection is in too many channels. May also reject with
-   * `invalid-option`, `too-large`, `node-lost` or `timeout`.
+   * `invalid-option`, `too-large`, `node-lost`, `timeout` or `not-running`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
@@ -86,7 +86,7 @@ export interface Channel {
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
    * Ends a connection's subscription and revokes its right to publish in the channel. Resolves with false if
-   * the connection was not subscribed.
+   * the connection was not subscribed. May reject with `node-lost`, `timeout` or `not-running`.
    *
    * This call can race with a client that is reconnecting or moving to another node. The call may unsubscribe
    * the old socket and resolve with true, while the client subscribes on its new socket. To end the new
@@ -120,7 +120,7 @@ export interface Channel {
 
 /**
  * All connections of one user, on all nodes. When a connection opens on another node, it is included after a
- * short delay, usually a few milliseconds.
+ * short delay, usually a few milliseconds. The methods reject with `not-running` if this node has stopped.
  */
 export interface User {
   readonly userId: string;

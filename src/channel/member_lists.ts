@@ -1,5 +1,6 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
+import { hasCode } from "../lib/errors.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
@@ -65,7 +66,9 @@ export class MemberLists {
    * still close the user's connections on the remaining nodes.
    */
   ofUser(userId: string): Promise<Member[]> {
-    return this.#listed(userAudience(userId), () => {});
+    return this.#listed(userAudience(userId), (thrown) => {
+      if (hasCode(thrown, "not-running")) throw thrown;
+    });
   }
 
   /** See `Channel.members`. */

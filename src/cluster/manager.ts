@@ -308,7 +308,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   async #joined(action: string, options?: DeliverOptions): Promise<number | undefined> {
     this.#checkRunning(action);
-    return await this.#joining.wait(action, options);
+    const remainingMs = await this.#joining.wait(action, options);
+    // A shutdown also ends the wait, although this node may not know its peers yet.
+    this.#checkRunning(action);
+    return remainingMs;
   }
 
   /** This node, and all nodes that are connected to it. */

@@ -433,7 +433,7 @@ class Client implements ConnectionSink {
       await Promise.all([...given, ...names].map((name) => this.#channels.subscribe(name)));
     } catch (thrown) {
       const { code, message } = asError(thrown);
-      if (code === "closed") return;
+      if (code === "closed" || code === "not-running") return;
       this.#socket.close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
     }
   }

@@ -958,6 +958,43 @@ test("add() and remove() in a `message` listener do not change who gets the curr
   expect([ann.received, bob.received]).toEqual([["first"], ["second"]]);
 });
 
+test("calls that wait for peer discovery reject with `not-running` if the node shuts down", async () => {
+  await using it = await world(ROOMS);
+  const { sim, a } = it;
+  a.connect("bob", undefined, { userId: "bob" });
+  await sim.settle(a.cluster.channel("room:1").add("bob"));
+  sim.hub.setFaults({ latencyMs: 100 });
+  const { cluster } = await sim.node("d", { ...ROOMS, raft: true });
+  const [room, user] = [cluster.channel("room:1"), cluster.user("bob")];
+  const codes = [
+    room.publish("hi"),
+    room.members(),
+    room.add("bob"),
+    room.remove("bob"),
+    user.publish("hi"),
+    user.close(),
+    cluster.broadcast("hi"),
+    cluster.requestNode("a", "who", ""),
+    cluster.requestNodes("who", ""),
+  ].map((call) => codeOf(call));
+  await sim.settle(cluster.shutdown());
+  expect(await sim.settle(Promise.all(codes))).toEqual(codes.map(() => "not-running"));
+});
+
+test("a node that has shut down does not report a connected client as absent", async () => {
+  await using it = await world();
+  const { sim, a, b } = it;
+  b.connect("bob", undefined, { userId: "bob" });
+  const [room, user] = [a.cluster.channel("news"), a.cluster.user("bob")];
+  await sim.settle(room.add("bob"));
+  sim.hub.setFaults({ latencyMs: 100 });
+  const codes = [codeOf(user.connections()), codeOf(user.close())];
+  await sim.clock.advance(1);
+  await sim.settle(a.cluster.shutdown({ force: true }));
+  codes.push(codeOf(room.add("bob")), codeOf(room.remove("bob")));
+  expect(await sim.settle(Promise.all(codes))).toEqual(codes.map(() => "not-running"));
+});
+
 test("a node that has shut down leaves no timers", async () => {
   const sim = new SimCluster(7);
   const node = await sim.node("a", ROOMS);
