@@ -209,8 +209,9 @@ export interface Cluster {
   start(): Promise<void>;
   /**
    * Stops this node gracefully. First redirects the clients to other nodes in batches (close code 1001), and
-   * waits for open streams and running `onMessage` handlers to finish. Idempotent: every call returns the
-   * same report. Rejects with `invalid-option` if an option is invalid.
+   * waits for open streams, client requests and running `onMessage` handlers to finish. Does not wait for
+   * `onNodeRequest` handlers, or for pending calls such as `publish()` and `requestNode()`. Idempotent: every
+   * call returns the same report. Rejects with `invalid-option` if an option is invalid.
    */
   shutdown(options?: DrainOptions): Promise<DrainReport>;
   /**
