@@ -385,8 +385,10 @@ export class Channels {
     let denied: number | undefined;
     for (;;) {
       const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
-      // `denied` is the stamp of the last route that failed with `not-found`. Retrying that route could loop
-      // forever. A client that has reconnected has a route with a new stamp.
+      // A node that is not running knows no routes. `joined()` then rejects with `not-running`.
+      if (route === undefined) await this.#context.joined();
+      // Never retries a route whose owner has answered `not-found`, because that could loop forever. `denied`
+      // is that route's stamp. If the client has reconnected, its route has a new stamp and is tried.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);

@@ -248,11 +248,15 @@ export interface ClientChannel {
    * Sends a message to all subscribers, including this client if it has subscribed. The client need not be
    * subscribed. Rejects like `FlotillaClient.request()`, and also with `unauthorized` if the client may not
    * publish.
+   *
+   * Publications that are sent on one connection to one channel keep their order. After a reconnect, a new
+   * publication can overtake an earlier one that still waits for `authorize`. To prevent this, await each call.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
   /**
    * Resolves with all subscribed connections. Rejects with `unauthorized` if the client may not see them, and
-   * with `backpressure` if a node is too overloaded to answer.
+   * with `backpressure` if a node is too overloaded to answer. Also rejects like `FlotillaClient.request()`,
+   * for example with `node-lost` if the client reconnects to another node before the list arrives.
    */
   members(): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;

@@ -100,12 +100,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   /**
-   * Adds a socket to `rooms`. Also reopens this adapter if it was closed, because this call is the only sign
-   * that the application has reattached its Socket.IO server.
+   * Adds a socket to `rooms`. If a socket connects to a closed adapter, the application has reattached its
+   * Socket.IO server, so the adapter registers again. Socket.IO gives adapters no other notice of a
+   * reattached server.
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
-    if (this.#isClosed) this.#id = this.#servers.join(this);
-    this.#isClosed = false;
+    // A slow middleware may call `socket.join()` after `io.close()`. That socket is not in `sockets`.
+    if (this.#isClosed && this.nsp.sockets.has(socketId)) {
+      this.#id = this.#servers.join(this);
+      this.#isClosed = false;
+    }
     return super.addAll(socketId, rooms);
   }
 
