@@ -16,7 +16,7 @@ import { clientBundle } from "./client_bundle.ts";
 
 /** The ports that the servers use. Behind a load balancer, all servers would have the same address. */
 const PORTS = (process.env["PORTS"] ?? "8080 8081 8082").split(" ");
-/** A port outside `PORTS` works too, but its pages cannot reconnect to the other servers. */
+/** This server's port. If the port is not in `PORTS`, visitors cannot fail over to the other servers. */
 const port = process.argv[2] ?? PORTS[0];
 /** The servers use this secret to authenticate each other and to sign the users' cookies. */
 const SECRET = process.env["SECRET"] ?? "replace this text before others can reach your servers";

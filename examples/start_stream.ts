@@ -17,8 +17,8 @@ export interface Crossing {
 }
 
 /**
- * Streams `bytes` bytes across two nodes. `from` receives them as an HTTP upload, and `to` delivers them to
- * its client.
+ * Uploads a stream of length `bytes` over HTTP to the node `from`. The client of the node `to` receives the
+ * stream.
  */
 export async function streamAcross(from: DemoNode, to: DemoNode, bytes: number): Promise<Crossing> {
   const before = [from, to].map(residentBytes);

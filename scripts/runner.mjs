@@ -101,8 +101,8 @@ const RUNS_ON_ONE = [
 export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
 
 /**
- * Returns the runtimes on which to run `file`. A file that needs only one runtime is assigned to one of
- * `names` by a hash of its path.
+ * Returns the runtimes on which to run `file`. If one runtime is enough, a hash of the file's path picks it
+ * from `names`.
  */
 function runtimesFor(file, names, { everywhere }) {
   if (isMixed(file)) return ["node"];

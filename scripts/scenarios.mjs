@@ -161,8 +161,8 @@ export const scenarios = {
 const listed = new Set(Object.values(scenarios).flatMap(({ files, reduced }) => reduced ? [] : files));
 const isScaled = (file) => readFileSync(join(root, file), "utf8").includes('/support/scale.ts"');
 
-// `npm test` runs some test files with fewer cases or rounds. This scenario runs those files in full. It
-// skips the files that another scenario runs in full.
+// `npm test` runs some test files with fewer cases or rounds. `remaining` runs those files in full, unless a
+// scenario above already does.
 scenarios.remaining = {
   claim:
     "The tests that npm test shortens, and that no other scenario has, pass with all their cases and rounds.",

@@ -298,8 +298,8 @@ export function encodeReply(number: number, data: string | Uint8Array | Flotilla
 }
 
 /**
- * Returns `reply` if it is short, and otherwise an encoded `too-large` error. Used to save memory while a
- * client's outbox is full.
+ * Replaces a long reply with a `too-large` error, to save memory while a client's outbox is full. Returns a
+ * short reply unchanged.
  */
 export function withoutData(reply: Bytes): Bytes {
   if (reply.byteLength <= SHORT_REPLY_BYTES_MAX) return reply;

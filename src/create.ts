@@ -153,9 +153,8 @@ export function servable(
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       address.usesTls = forNodes.usesTls;
-      // Advertises the port on which this node listens for peers, if the option `nodePort` is 0 or the client
-      // port. Any other `nodePort` is advertised unchanged, because it may belong to a proxy in front of this
-      // node.
+      // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
+      // listens for peers. Any other `nodePort` is advertised unchanged, because it may be a proxy's port.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },

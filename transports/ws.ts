@@ -348,7 +348,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const loop = this.#loops.get(path);
     const url = path.hello?.url;
     // Several nodes can share an address, for example behind a load balancer. Assume that the dialled address
-    // leads only to this peer if the peer announces it and it is not also this node's address.
+    // is not shared if the peer advertises that address and this node does not.
     loop?.found(nodeId, url !== undefined && url !== this.#ownUrl() && url === socketOrigin(loop.url));
   }
 

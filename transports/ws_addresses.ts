@@ -95,9 +95,8 @@ export class AddressBook {
   }
 
   /**
-   * Returns each configured address with the node that was found or is expected there. Omits this node. A
-   * shared address, such as a load balancer's, may lead to any node, so it also gets one entry for each
-   * connected node in `reachedIds`.
+   * Pairs each configured address with the node that was found or is expected there. Omits this node. A
+   * shared address, such as a load balancer's, is also paired with every node in `reachedIds`.
    */
   listed(reachedIds: readonly string[]): ListedNode[] {
     const configured = [...this.#loops].filter(([, { learnt }]) => !learnt);

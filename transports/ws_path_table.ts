@@ -27,8 +27,8 @@ export class PathTable {
   }
 
   /**
-   * Records that the peer of `path` claims `nodeId`. If too many unverified paths claim the nodeId of an
-   * already verified peer, returns one of these paths to close.
+   * Records that the peer on `path` claims to be `nodeId`. Returns a path to close if `nodeId` already has a
+   * verified path and too many unverified ones.
    */
   claim(path: WsPath, nodeId: string): WsPath | undefined {
     path.nodeId = nodeId;

@@ -5,12 +5,12 @@ import type { Member } from "./contract.ts";
 /** A user with all their connections, or a connection that has no user. */
 interface Person {
   /**
-   * The `Member` that `awaited()` and the `leave` event report. It describes one of the user's connections,
-   * or the last connection to leave if none remains.
+   * The connection that represents this person in `awaited()` and in the `leave` event. After all of the
+   * person's connections have left, this is the one that left last.
    */
   member: Member;
   connections: number;
-  /** When this person's grace period for reconnecting ends, in `Clock.now()` milliseconds. */
+  /** The time at which this person's grace period ends, in `Clock.now()` milliseconds. */
   awaitedUntil: number;
   /** The timer that emits `leave` when the grace period ends. Set only while the person has no connection. */
   absence: Timer | undefined;
@@ -54,9 +54,9 @@ export class Attendance {
   }
 
   /**
-   * Must be called when a connection joins the channel or changes its details. Emits `join` if the
-   * connection's user is new to the channel and `isNews` is true. `isNews` is false while this node is still
-   * learning who the members are.
+   * Must be called when a member is added or updated. Emits `join` if the member's user is new to the
+   * channel. Pass `isNews` as false to suppress the event while this node is still learning the existing
+   * members.
    */
   present(member: Member, isNews: boolean): void {
     if (this.#came(member) && isNews) this.#emit("join", member);
@@ -120,7 +120,7 @@ export class Attendance {
     const { connectionId } = member;
     const key = personOf(member);
     const earlier = this.#places.get(connectionId)?.person;
-    // Another user may have connected with the same connectionId.
+    // If a different user has taken over this connectionId, removes the previous user's connection.
     if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);
     const person = this.#people.get(key);
     this.#places.set(connectionId, { person: key, member });

@@ -90,8 +90,8 @@ export class Audiences {
         if (!partitions.frame(session, frame)) this.#memberReplication.frame(session, frame);
       },
       down: (session, reason, silentMs) => {
-        // If this node is the one that stops, the peer's clients have not left their channels. Stopping
-        // presence prevents false `leave` events for those clients.
+        // This node is stopping, but the peer's clients are still in their channels. Turns presence off to
+        // prevent false `leave` events for those clients.
         if (reason === "stopping") this.#presence.stop();
         if (reason === "timeout" || reason === "restarted") {
           this.#presence.nodeLost(session.nodeId, silentMs);

@@ -385,7 +385,8 @@ export class Channels {
     let denied: number | undefined;
     for (;;) {
       const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
-      // A node that is not running knows no routes. `joined()` then rejects with `not-running`.
+      // The route may be missing because this node is not running. In that case, `joined()` rejects with
+      // `not-running`.
       if (route === undefined) await this.#context.joined();
       // Never retries a route whose owner has answered `not-found`, because that could loop forever. `denied`
       // is that route's stamp. If the client has reconnected, its route has a new stamp and is tried.

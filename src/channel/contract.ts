@@ -119,7 +119,7 @@ export interface Channel {
 }
 
 /**
- * All connections of one user, on all nodes. When a connection opens on another node, it is included after a
+ * All connections of one user, on all nodes. This node learns of a new connection on another node after a
  * short delay, usually a few milliseconds. The methods reject with `not-running` if this node has stopped.
  */
 export interface User {

@@ -44,7 +44,7 @@ export class MemberLists {
    * the node last yielded to the event loop.
    */
   #encoding = Promise.resolve(0);
-  /** For each channel, the promise of the last member list that is waiting to be encoded as JSON. */
+  /** The tail of each channel's queue of member lists to encode as JSON. */
   readonly #lastTexts = new Map<string, Promise<string>>();
 
   constructor(
@@ -139,7 +139,7 @@ export class MemberLists {
     return current;
   }
 
-  /** Lists the connections of a channel or user, by querying every node that may have some. */
+  /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
   async #listed(audience: string, failed: (thrown: unknown) => void): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();

@@ -75,8 +75,8 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     const members = attendance?.awaited() ?? [];
     for (const id of this.#members.get(channel) ?? []) {
-      // When a node dies, `#member()` stops finding its members at once, but `awaited()` lists them only in a
-      // later turn of the event loop. `memberOf()` covers this gap.
+      // Just after a node dies, neither `#member()` nor `awaited()` returns that node's members. `memberOf()`
+      // supplies them until `awaited()` catches up, in a later turn of the event loop.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
@@ -121,8 +121,8 @@ export class Presence {
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
-    // Ignores one node's `LEFT` entry if a second node also has an entry for this member: the member has only
-    // moved to the second node. The first node will delete its entry shortly.
+    // A `LEFT` entry does not count while another node also lists the member: the member has only moved to
+    // that node. The `LEFT` entry will be deleted shortly.
     if (slot !== NONE && !isMember && table.ownersOf(id).length > 1) return;
     const channel = id.slice(0, id.lastIndexOf(SEPARATOR));
     const members = this.#members.get(channel);

@@ -73,7 +73,7 @@ export class Channel implements ClientChannel {
   readonly #presenceListeners = new Set<Unsubscribe>();
   /** Whether the latest subscribe request asked for `join` and `leave` events. */
   #wantsPresence = false;
-  /** Whether a pending subscribe request or retry will emit `subscribed` when it succeeds. */
+  /** Whether the client is still subscribing and has yet to emit `subscribed`. */
   #isSubscribing = false;
   #hasClientEnded = false;
   /** The number of subscribe requests in flight. */
@@ -192,8 +192,8 @@ export class Channel implements ClientChannel {
       if (error.code === "timeout") void this.#enter(isNew);
       else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
       else {
-        // The client gives up the subscription. If it has sent a newer subscribe request, it also
-        // unsubscribes, in case the node grants that request.
+        // The subscription has failed permanently. The node may still grant a newer subscribe request, so
+        // undo that request by unsubscribing.
         if (number < this.#lastNumber) void this.#leave();
         this.#removed(error);
       }

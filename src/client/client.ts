@@ -154,8 +154,8 @@ export class Client implements FlotillaClient {
 
   close(code: number = CLOSE.normal, reason = ""): void {
     if (this.#ended) return;
-    // A listener of another event may be calling this method. The microtask makes sure that `close` is the
-    // last event.
+    // An event listener may have called this method. The microtask delays the `close` event until the
+    // remaining listeners have run.
     if (this.#connection === undefined) queueMicrotask(() => this.#end({ code, reason }));
     else this.#connection.close(code, reason);
     this.#stop();

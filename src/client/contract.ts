@@ -115,7 +115,7 @@ export interface RequestOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Describes why a client lost its connection or ended. */
+/** Describes why a client was disconnected or closed. */
 export interface ClientClose {
   /** A WebSocket close code. 1006: the connection closed abnormally. 1002: the node violated the protocol. */
   readonly code: number;

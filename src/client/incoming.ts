@@ -19,17 +19,17 @@ const CREDIT_BYTES = 131_072;
  */
 const CREDIT_CHUNKS = 1_024;
 /**
- * Reading a chunk also triggers a credit if the last credit is this many milliseconds old. Without these
- * credits, the node would mistake a slow reader for a stalled one and end the stream.
+ * When the application reads a chunk, the client sends a `credit` frame if it has sent none for this many
+ * milliseconds. Otherwise, the node would mistake a slow reader for a stalled one and end the stream.
  */
 const CREDIT_MS = 1_000;
 
 /**
- * The maximum number of small credits (below `CREDIT_BYTES`) that are sent immediately in each 100 ms slot.
- * Further credits wait 4 ms and are merged.
+ * Limits how many small credits (below `CREDIT_BYTES`) are sent immediately in each 100 ms slot. Without a
+ * limit, a fast reader in a browser or on Bun would send one credit per chunk.
  *
- * Without this limit, a fast reader in a browser or on Bun would send a credit for every chunk. Delaying
- * every credit would not work either, because timers in background pages can fire a minute late.
+ * Credits above the limit wait 4 ms and are merged. Credits within the limit use no timer, because timers in
+ * background pages can fire a minute late.
  */
 const PROMPT_CREDITS_MAX = 32;
 const PROMPT_SLOT_MS = 100;

@@ -9,10 +9,10 @@ import { ServerConnection } from "./server_connection.ts";
 
 /**
  * Opens a WebSocket and waits for the node's `hello` frame. The caller must call `start()` on the result. On
- * failure, closes the socket and rejects with the same errors as `connect()`.
+ * failure, closes the socket and rejects with the same errors as `connect()`. Error messages omit the URL's
+ * query, which may contain credentials.
  *
- * `complete` resolves to the URL to open: `url` plus the application's query parameters. Error messages omit
- * the query, which may contain credentials.
+ * @param complete the URL to open: `url` plus the application's query parameters
  */
 export function openConnection(
   url: URL,
@@ -97,8 +97,7 @@ class Attempt {
   #onOpen = (): void => {
     const webSocket = this.#webSocket;
     if (webSocket === undefined || this.#settled) return;
-    // If the subprotocol is wrong, most runtimes never get here: they close the socket without giving a
-    // reason.
+    // Most runtimes check the subprotocol themselves, and close the socket on a mismatch without saying why.
     if (webSocket.protocol !== SUBPROTOCOL) {
       return this.#fail("unsupported", `the server does not speak ${SUBPROTOCOL}`);
     }

@@ -84,7 +84,7 @@ export class ServerConnection implements StreamFeedback {
     this.#socket = socket;
     this.#settings = settings;
     this.#watch = new SilenceWatch(settings.clock, settings.heartbeatTimeoutMs, socket, () => {
-      // A closing socket may still be sending data, so it is left open until the close timeout.
+      // Does not drop a closing socket, which may still be sending data. The close timeout will end it.
       if (!this.#closing) this.drop("the node does not answer");
     });
   }

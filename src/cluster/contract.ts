@@ -432,9 +432,9 @@ export interface Cluster {
    * Removes a node from the Raft members. The node can join again when it is restarted. Rejects with
    * `not-found` or `timeout`.
    *
-   * You can also remove the witness if elections fail for lack of its vote. The running nodes then elect a
-   * leader and continue with their own logs. Log entries that exist only on an unreachable node are lost, so
-   * first make sure that there are none.
+   * If elections fail because the witness does not vote, you can remove the witness. The running nodes then
+   * elect a leader without it. First make sure that no unreachable node has newer log entries, because those
+   * entries would be lost.
    */
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
   /** The cluster as this node sees it. */

@@ -12,7 +12,7 @@ const CHECKED_PER_CALL = 16_384;
 /** A connection whose registered socket has closed or has been replaced. */
 export interface StaleConnection {
   readonly connection: LocalConnection;
-  /** The socket that has replaced the registered socket, or undefined if there is no replacement. */
+  /** The connection's new socket. Undefined if the old socket closed without a replacement. */
   readonly sink: ConnectionSink | undefined;
 }
 

@@ -309,7 +309,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   async #joined(action: string, options?: DeliverOptions): Promise<number | undefined> {
     this.#checkRunning(action);
     const remainingMs = await this.#joining.wait(action, options);
-    // A shutdown also ends the wait, although this node may not know its peers yet.
+    // Checks again, because `wait()` also resolves when this node shuts down.
     this.#checkRunning(action);
     return remainingMs;
   }

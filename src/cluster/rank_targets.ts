@@ -18,7 +18,7 @@ export interface RankWeights {
    * smaller penalty. Default 100.
    */
   readonly connections: number;
-  /** A node with link quality 0 loses this many points. A node with quality 100 loses none. Default 10. */
+  /** The penalty for a node with link quality 0. A node with link quality 100 gets no penalty. Default 10. */
   readonly quality: number;
   /** The node with the highest latency loses this many points. A node with 0 ms loses none. Default 1. */
   readonly latency: number;

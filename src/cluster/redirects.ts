@@ -57,7 +57,7 @@ export class Redirects {
   }
 
   /**
-   * Returns the close reason that redirects a client to `url`. The redirect keeps the query string of
+   * Returns a WebSocket close reason with a redirect to `url`. The redirect keeps the query string of
    * `requestUrl`.
    */
   reason(url: string | undefined, requestUrl: string | undefined): string {

@@ -89,10 +89,11 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Records how much of its backlog a client has read. Must be called when `consumer` starts buffering data,
-   * and when the client has read data. `sentBytes` is the total ever buffered for the client, and
-   * `takenBytes` is the total released. Returns the value of `takenBytes` at which the next call is due, or 0
-   * if nothing is buffered.
+   * Records a client's reading progress. Must be called when `consumer` starts buffering data for its client,
+   * and when the client has read data. `sentBytes` counts all bytes buffered so far, and `takenBytes` counts
+   * those that have left the buffer.
+   *
+   * Returns the value of `takenBytes` at which to call this method again, or 0 if the buffer is empty.
    */
   progressed(consumer: Consumer, takenBytes: number, sentBytes: number): number {
     const round = this.#rounds.get(consumer);

@@ -133,8 +133,8 @@ export class Outbox implements Consumer {
   #handedBytes = 0;
   #queuedBytes = 0;
   /**
-   * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` also counts all messages
-   * that have left the queue.
+   * `#heldBytes` is the memory that the queued messages use now. `#totalHeldBytes` is the total for all
+   * messages ever queued.
    */
   #heldBytes = 0;
   #totalHeldBytes = 0;
@@ -205,7 +205,7 @@ export class Outbox implements Consumer {
    * Whether the outbox has no room for another message. The outbox is full if at least `outboxBytesMax` bytes
    * are queued, or if `BURST_BYTES_MAX` bytes were queued in the current turn of the event loop.
    *
-   * These messages do not count towards `outboxBytesMax`:
+   * The following do not count towards `outboxBytesMax`:
    * - The messages of the current turn. Node and Deno report them as buffered until the next turn, even if
    *   the client reads fast.
    * - One burst of `outboxBytesMax` bytes or more, such as a single long message.
@@ -322,9 +322,8 @@ export class Outbox implements Consumer {
   whenReplyFits(listener: () => void): void {
     if (!this.#takesReplies) return listener();
     (this.#writableListeners ??= []).push(listener);
-    // If this queue has room, the caller must be waiting for the memory that all clients share. No event
-    // fires when that memory is freed, so a timer calls `listener` after `SLOW_MS`. By then, clients that
-    // have not read their data can be evicted as slow consumers.
+    // If this queue has room, then the caller is blocked by the memory limit that all clients share. No event
+    // fires when shared memory is freed, so retry after `SLOW_MS`. By then, slow consumers can be evicted.
     if (this.#isHalfEmpty) this.#clock.timer(SLOW_MS, () => this.#tellIfWritable());
   }
 
@@ -504,8 +503,8 @@ export class Outbox implements Consumer {
   #extendBurst(): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
-      // The messages of the current turn count towards `outboxBytesMax` only with `slowConsumer: "wait"` (see
-      // `full`). That policy retries refused messages, so none is lost.
+      // Normally, a burst is exempt from `outboxBytesMax` until its turn ends (see `full`). The policy
+      // `slowConsumer: "wait"` needs no exemption, because it retries messages that do not fit.
       const current = this.options.slowConsumer !== "wait";
       const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));

@@ -28,8 +28,8 @@ export interface ClientWebSocketOptions {
    */
   readonly zeroMask?: boolean | undefined;
   /**
-   * The certificates for a `wss:` URL. Works on Bun and with the ws package. Other WebSocket clients,
-   * including Deno's built-in one, ignore this option and fail if the connection needs the certificates.
+   * The certificates for a `wss:` URL. Only Bun and the ws package use this option. Other WebSocket clients,
+   * including Deno's built-in one, ignore it.
    */
   readonly tls?: Certificate | undefined;
 }

@@ -90,7 +90,7 @@ export class Deadlines<Item> {
   }
 
   #fire(): void {
-    // Keeps `add()` from starting a timer if `expire` calls it. The `finally` block starts the next timer.
+    // `expire` may call `add()`, which must not start a timer now. The `finally` block starts the next timer.
     this.#timerAt = -Infinity;
     try {
       this.#expireUntil(this.#clock.now());

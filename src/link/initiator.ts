@@ -136,9 +136,9 @@ export class Initiator {
   }
 
   /**
-   * Called when a packet has arrived in `space`. If `space` belongs to the current handshake, the peer must
-   * have accepted the `confirm` message, so the handshake is complete. Returns the agreed parameters, or
-   * undefined for any other space.
+   * Called when a packet arrives in `space`. If the current handshake created `space`, the packet proves that
+   * the peer has accepted `confirm`. In that case, completes the handshake and returns the agreed parameters.
+   * Otherwise returns undefined.
    */
   settle(space: PacketSpace): Agreement | undefined {
     const agreed = this.#attempt?.agreed;
@@ -158,8 +158,8 @@ export class Initiator {
       this.#node.dropped("relayed");
       return path?.close("a third party relays this path");
     }
-    // The reply might come from a second process with the peer's nodeId. Ignores that process as long as the
-    // peer of the current session answers pings.
+    // Two processes may have the same nodeId. Ignores a reply from the new process while the connected
+    // process still answers pings.
     const known = this.#link.session;
     if (known !== undefined && known.incarnation !== reply.incarnation && await known.answers()) return;
     // Ignores the reply if the path on which it arrived has closed. The handshake continues on the remaining

@@ -223,8 +223,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
         for (const path of [...this.#paths]) {
           if (path !== this.#session?.space?.path) path.close("no handshake");
         }
-        // If the peer has never proven its identity, the next handshake waits until the transport reports the
-        // peer again.
+        // Stops retrying a peer that has never authenticated, until the transport rediscovers that peer.
         if (!this.proven) this.#reachable = false;
         return this.#retryIn(this.#backoff.next());
     }
@@ -305,7 +304,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
     this.quality.interrupted(this.#downAt);
     if (reason === "left") this.#reachable = false;
     this.#node.down(session, reason, this.#downAt - this.#lastHeardAt);
-    // An open path may still be broken, so close it. The transport opens a new path if the peer is alive.
+    // The path may be broken even if it looks open. The transport opens a new path if the peer is alive.
     if (reason === "timeout" || reason === "fault") path?.close(reason);
     if (reason !== "stopping" && this.hinted && !this.#initiator.busy) this.#retryIn(RETRY_FIRST_MS);
   }

@@ -44,8 +44,8 @@ interface PeerAttempt {
   /** Whether this node is verifying a `confirm` message of this attempt. */
   confirming: boolean;
   /**
-   * The id of the peer's old session, if that session has failed to answer pings. `#isTaken` does not ping
-   * that session again.
+   * The id of an earlier session in which the peer did not answer pings. Stored so that `#isTaken()` does not
+   * repeat the pings.
    */
   deadSessionId: string | undefined;
 }

@@ -53,8 +53,8 @@ interface Sweep {
 interface Recount {
   next: number;
   /**
-   * The recomputed digests, by generation index. They are updated if a slot changes after the recount has
-   * visited it.
+   * The recomputed digests, by generation index. Changes to slots that were already counted must update these
+   * digests too.
    */
   readonly digests: (Digest | undefined)[];
 }
@@ -205,7 +205,7 @@ export class ClaimTable {
     const cut = (): void => {
       found = [...new Set(found)].sort().slice(0, limit);
     };
-    // The highest id that can still be in the result. Undefined until a `cut()` leaves `limit` ids.
+    // Once `found` has been cut to `limit` ids, this is the highest of them. Higher ids can be skipped.
     let last: string | undefined;
     for (let slot = 0; slot < this.#ids.length; slot++) {
       const id = this.#ids[slot] as string;

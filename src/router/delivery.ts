@@ -7,7 +7,7 @@ import type { Outcome } from "../lib/outcome.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import type { Wants } from "./contract.ts";
 
-/** The parts of a message that a node needs to deliver it to one of its own clients. */
+/** A message as seen by the node that delivers it to the client. */
 export interface Message {
   /** A string is sent to the client as a text message, and bytes as a binary message. */
   readonly data: string | Bytes;

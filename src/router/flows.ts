@@ -36,12 +36,12 @@ class Flow {
   handle = 0;
   blocked: Blocked | undefined = undefined;
   /**
-   * Prevents repeated `held` answers from blocking the flow twice. The connection's owner answers `held` to
-   * every call in flight, but sends only one `writable`. If the flow blocked again after that `writable`,
-   * nothing would unblock it.
+   * Whether the connection's owner may already have refused a call with `held`. If true, further `held`
+   * answers do not block the flow again. The owner sends only one `writable` for all refused calls, so a
+   * second block would never end.
    *
-   * Set when a `held` arrives. Also set when a call in flight times out or is aborted, because that call's
-   * answer is ignored and may be `held`. Cleared by `restart()`.
+   * A call that times out or is aborted in flight also sets this flag, because its answer is unknown.
+   * `restart()` clears the flag.
    */
   held = false;
   /**
@@ -314,8 +314,8 @@ export class Flows {
     do {
       if (flow.inFlight === 0) flow.restart();
       if (!flow.stalled) this.#drain(flow);
-      // Normally the next answer triggers the retry of refused calls. If all calls were refused
-      // synchronously, no answer will arrive, so this loop retries them.
+      // The loop retries calls that were refused synchronously. With no call in flight, no answer would
+      // arrive to trigger the retry.
     } while (flow.inFlight === 0 && flow.blocked === undefined && flow.waits);
     flow.advancing = false;
     this.#closeIfIdle(flow);

@@ -41,8 +41,8 @@ const REPLY_BYTES = 7;
 const TEXT = 1;
 
 /**
- * An owner answers calls with numeric codes. These are the control codes. Any other code is an index into
- * `OUTCOMES`.
+ * The control codes with which a connection's owner can answer a call. All other answer codes are indexes
+ * into `OUTCOMES`.
  */
 export const RUN = {
   /**
@@ -59,7 +59,7 @@ export const RUN = {
    * Answers a close request: the client's node is closing the connection. `Run.first` identifies the request.
    */
   closing: 34,
-  /** The owner does not have the connection. The field `Run.first` holds the number of the close request. */
+  /** Answers a close request: the node does not have the connection. `Run.first` identifies the request. */
   notClosing: 35,
 } as const;
 const RUN_CODES: ReadonlySet<number> = new Set([...OUTCOMES.keys(), ...Object.values(RUN)]);

@@ -40,8 +40,8 @@ const TOPIC_BYTES_MAX = 256;
 const ERROR_BYTES_MAX = 65_536;
 
 /**
- * The maximum number of topics in a peer's `refused` set. Once the set is full, this node reports a missing
- * handler with an `error` frame, which needs no later `offer`.
+ * How many refused topics this node remembers per peer. Beyond this limit, the node answers with `error`
+ * instead of `refusal`, so the peer keeps sending requests for the topic.
  */
 const REFUSED_TOPICS_MAX = 1_000;
 

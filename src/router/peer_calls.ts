@@ -99,8 +99,8 @@ export class PeerCalls implements Carrier {
   }
 
   /**
-   * Handles an answer from the peer. One answer (a run) covers a range of calls or, for `writable`, a range
-   * of connections.
+   * Handles an answer from the peer. `run` covers a range of calls. If its code is `writable`, it covers a
+   * range of connections.
    */
   receive(run: Run): void {
     if (run.code === RUN.writable) return this.#endHolds(run.first, run.count);

@@ -365,8 +365,8 @@ class Tally {
   unknown = 0;
   readonly done = (outcome: SendOutcome): void => {
     if (outcome !== "delivered") this.accepted--;
-    // `backpressure` means that a connected client missed the message. `unknown` counts the nodes on which
-    // delivery may be incomplete, so this node counts itself.
+    // A connected client missed the message. Counts this node in `unknown`, the number of nodes on which
+    // delivery may be incomplete.
     if (outcome === "backpressure") this.unknown = 1;
   };
 }

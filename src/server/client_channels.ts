@@ -19,8 +19,8 @@ interface Wish {
   /** How many times the client has asked to subscribe. */
   requests: number;
   /**
-   * The client's presence data, from the latest permission check. If the client renews its credentials while
-   * a subscribe request is pending, that request must use the new value.
+   * The client's presence data, from the latest permission check. Stored here so that a pending subscribe
+   * request sees the new data after a renewal of the credentials.
    */
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
@@ -195,8 +195,8 @@ export class ClientChannels {
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
    * identity adds, and ends subscriptions that are no longer allowed.
    *
-   * If `authorize` throws or times out, this method closes the whole connection. The SDK resubscribes after a
-   * reconnect, but not after a removal from a channel.
+   * If `authorize` throws or times out, closes the connection, so that the SDK reconnects and subscribes
+   * again. The SDK would not retry if only the subscription were ended.
    */
   async renewed(identity: Identity): Promise<void> {
     const earlier = [...this.#subscribed];

@@ -8,8 +8,8 @@ import type { Admission } from "./admission.ts";
 import type { Identity, Serving } from "./serving.ts";
 
 /**
- * The server asks a client for new credentials this many ms before the old ones expire, but not before half
- * of their remaining lifetime has passed.
+ * The server asks a client to renew its credentials this many ms before they expire. For short-lived
+ * credentials, it asks halfway to the expiry.
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
@@ -18,11 +18,11 @@ const RENEW_BEFORE_MS = 60_000;
  */
 const RENEW_MS_MIN = 20;
 /**
- * The maximum number of unanswered renewal requests that the server counts. Each counted request allows the
- * client to renew once. The server normally sends about 12 in the last minute before the credentials expire.
+ * The maximum number of renewals that a client can save up. The client may renew its credentials once per
+ * request from the server, which sends about 12 requests before the credentials expire.
  *
- * Each renewal restarts the `authorize` checks. Without this limit, a client could collect many requests and
- * then renew again and again to postpone a refusal.
+ * Each renewal restarts the `authorize` checks, so a client with unlimited renewals could keep postponing a
+ * refusal.
  */
 const UNANSWERED_MAX = 16;
 

@@ -127,8 +127,8 @@ export function clientSettings(
     logger: briefLogger(logger, clock),
     limits,
     proxies: new Proxies(options.trustProxy),
-    // Messages from SDK clients and from nodes may exceed `limits.messageBytes`, so the server needs a higher
-    // limit.
+    // Higher than `limits.messageBytes`, to leave room for the SDK's framing and for packets from other
+    // nodes.
     messageBytesMax: Math.max(sdkMessageBytesMax(limits.messageBytes), PACKET_BYTES_MAX),
     heartbeatTimeoutMs: options.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS_DEFAULT,
   };

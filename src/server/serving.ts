@@ -57,8 +57,8 @@ export interface Serving {
    */
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
   /**
-   * Must be called for each client message or request that is handled asynchronously. Shutdown waits until
-   * `handled` settles. The Socket.IO adapter also uses this method, to make shutdown wait for its last events.
+   * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is
+   * handled asynchronously. The Socket.IO adapter also calls it for outgoing events.
    */
   handling(handled: Promise<unknown>): void;
   /** The channel operations performed on behalf of this node's clients. */

@@ -44,8 +44,8 @@ export type Message =
   /** The receiver answers with a `ServerAnswer`. */
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
-   * The receiving server answers with the number of clients that got the event. It sends the clients'
-   * acknowledgements later, with `requestNode()`. `acks` is the topic for those requests.
+   * The receiver answers with the number of clients that got the event. Later, it forwards the clients'
+   * acknowledgements by calling `requestNode()` with the topic `acks`.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
   /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
@@ -100,9 +100,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   }
 
   /**
-   * Adds a socket to `rooms`. If a socket connects to a closed adapter, the application has reattached its
-   * Socket.IO server, so the adapter registers again. Socket.IO gives adapters no other notice of a
-   * reattached server.
+   * Adds a socket to `rooms`. Also reopens a closed adapter, because a new socket is the only sign that the
+   * application has restarted its Socket.IO server with `attach()`.
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     // A slow middleware may call `socket.join()` after `io.close()`. That socket is not in `sockets`.

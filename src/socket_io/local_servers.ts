@@ -15,9 +15,9 @@ const REQUEST = "socket.io";
  */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
- * While this many requests are in flight, each batch waits `BUSY_BATCH_MS` for more messages. Otherwise, an
- * application with an `await` after every `emit()` would cause one request per event and exceed the node's
- * request limit.
+ * Once `BUSY_REQUESTS` requests are in flight, each batch waits `BUSY_BATCH_MS` for more messages. Without
+ * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request
+ * limit.
  */
 const BUSY_REQUESTS = 1_000;
 const BUSY_BATCH_MS = 1;

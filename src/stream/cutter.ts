@@ -6,9 +6,8 @@ import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contra
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
 const FILL_MS = 10;
 /**
- * The longest backoff delay for flushing a partial chunk, in milliseconds. While the previous chunk is
- * unread, the flush is postponed with exponential backoff. After the longest delay, the partial chunk is
- * flushed anyway.
+ * The backoff limit, in milliseconds. While the previous chunk is unread, a partial chunk is held back with
+ * exponential backoff. After a delay of this length, the partial chunk is sent anyway.
  */
 const WAIT_MS_MAX = 640;
 

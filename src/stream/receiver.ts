@@ -170,8 +170,8 @@ export class Receiver implements TargetHost {
    * Ends the stream early. Called when the sending node gives up, or when the session with that node ends.
    */
   abort(abortion: Abortion): void {
-    // Sends the pending credit first. A sender on this node reads from the last credit how many bytes were
-    // consumed, and reports that number in the stream's result.
+    // Sends the pending credit first, because a local sender uses the last credit's byte count in the
+    // stream's result.
     if (this.#creditTimer !== undefined) this.#credit();
     for (const target of this.#targets) if (!target.ended) target.abort(abortion);
   }

@@ -42,7 +42,7 @@ export interface StreamsContext {
 
 /** Counters for a node's in-flight streams. All are 0 when the node is idle. */
 export interface StreamsInFlight {
-  /** How many of the application's calls to send a stream are in progress on this node. */
+  /** The number of unfinished calls on this node, such as `deliverStream()` calls. */
   readonly calls: number;
   /**
    * The number of streams in flight. Counts the streams between this node and its peers, and the streams that
@@ -155,8 +155,8 @@ export class ClusterStreams implements LinkService {
   ): Promise<Map<string, StreamResult>> {
     const { readable, ...known } = openSource(source);
     const call = this.#call(connectionIds, options, known);
-    // Locks the source while the stream opens, so that a second call with the same source fails at once.
-    // Piping would also lock the source, but would start reading before the stream is open.
+    // Locks the source without reading from it, so that a second call with the same source fails at once.
+    // Reading must wait until the stream is open.
     const lock = readable.getReader();
     await call.open();
     lock.releaseLock();

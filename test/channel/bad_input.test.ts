@@ -128,7 +128,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node answers one members() call per event loop turn for as long as the client is connected", async () => {
+  test("a node answers only one of a client's members() calls per event loop turn", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

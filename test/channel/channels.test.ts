@@ -404,7 +404,7 @@ describe("members", () => {
     },
   );
 
-  test("300 concurrent members() calls all return the complete list of a channel without presence", async () => {
+  test("in a channel without presence, 300 concurrent members() calls all return the complete list", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
@@ -568,7 +568,7 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
-  test("leaveDelayMs counts from the loss of a user's last connection, even if a node failure ended an earlier one", async () => {
+  test("a user's leaveDelayMs starts when the last connection closes, not when an earlier connection's node fails", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
     const left: unknown[] = [];
@@ -749,7 +749,7 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
-  test("leaveDelayMs counts from the time each connection was lost, even if its node crashes and quickly restarts", async () => {
+  test("a node's crash and quick restart do not change when leaveDelayMs expires", async () => {
     await using it = await world(ROOMS);
     const { sim, a, c } = it;
     const left: string[] = [];
@@ -927,7 +927,7 @@ test.each(["a `leave` listener", "a socket that is sent `leave`"])(
   },
 );
 
-test("a user has no connection left if a `connectionclose` listener unregisters the connection during a reconnect", async () => {
+test("a `connectionclose` listener can unregister a user's connection while the client reconnects", async () => {
   await using it = await world();
   const { sim, a } = it;
   a.cluster.on("connectionclose", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
@@ -959,7 +959,7 @@ test("add() and remove() in a `message` listener do not change who gets the curr
   expect([ann.received, bob.received]).toEqual([["first"], ["second"]]);
 });
 
-test("calls that wait for peer discovery reject with `not-running` if the node shuts down", async () => {
+test("if a node shuts down during peer discovery, its pending calls reject with `not-running`", async () => {
   await using it = await world(ROOMS);
   const { sim, a } = it;
   a.connect("bob", undefined, { userId: "bob" });
@@ -1025,7 +1025,7 @@ describe("a node that does not answer", () => {
     expect(bob.received).toEqual(["hi"]);
   });
 
-  test("channel.add() waits beyond deliveryTimeoutMs until an unresponsive node is declared down, and then succeeds", async () => {
+  test("channel.add() succeeds once an unresponsive node is declared down, even after deliveryTimeoutMs", async () => {
     await using it = await world({ deliveryTimeoutMs: 1_000 });
     const { sim, a, b } = it;
     b.connect("bob");
@@ -1096,7 +1096,7 @@ describe("a node that does not answer", () => {
     expect(heard).toBeLessThan(50);
   });
 
-  test("a new node causes a warning about missed publications only if it starts during a partition", async () => {
+  test("clients get a `missed` frame for a newly started node only if a partition delayed its joining", async () => {
     await using it = await world();
     const { sim, a } = it;
     const alice = a.connectSdk("alice");

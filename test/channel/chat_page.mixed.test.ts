@@ -129,7 +129,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
-  test("a server whose port is not in PORTS accepts its own page", async () => {
+  test("a server allows connections from its own origin even if its port is not in PORTS", async () => {
     const env = { PORTS: new URL(urls[1] as string).port };
     const command = commandFor("bun", `${ROOT}/examples/chat.ts`, [`${await freePort()}`]);
     const server = startChild(...command, { env });

@@ -215,7 +215,7 @@ describe("SDK clients in channels", () => {
     ann.close();
   });
 
-  test("a newly connected client handles a channel removal and a subscribe() reply in the order of their arrival", async () => {
+  test("a subscribe() reply does not overtake an earlier `removed` event on a newly connected client", async () => {
     decide = () => true;
     // The client holds back its first events until this clock advances.
     const clock = new SimClock();

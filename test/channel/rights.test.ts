@@ -387,7 +387,7 @@ describe("new credentials", () => {
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
   });
 
-  test("a late refusal from authorize is ignored if the client has since unsubscribed and been added again with add()", async () => {
+  test("a late refusal from authorize does not end a newer subscription made with add()", async () => {
     const late = Promise.withResolvers<boolean>();
     const answers = [true];
     await using it = await world(() => answers.shift() ?? late.promise);
@@ -421,7 +421,7 @@ describe("new credentials", () => {
     },
   );
 
-  test("a subscription succeeds if authorize refuses credentials that the client has since replaced with valid ones", async () => {
+  test("if a client renews its credentials while subscribing, a late refusal of the old credentials is ignored", async () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
     await using it = await world(() => answers.shift() ?? Promise.resolve(true));

@@ -42,7 +42,7 @@ interface Connection {
   /** The newest credentials that `authenticate` has accepted. */
   token: Token;
   renewedAt?: number;
-  /** The channels in `token.channels`. A call of `remove()` deletes its channel from this record. */
+  /** The channels in `token.channels`, except those revoked with `remove()`. */
   listed: Record<string, { readonly info?: unknown }>;
   /**
    * For each channel, why the connection may be subscribed: the client asked, its token listed the channel,

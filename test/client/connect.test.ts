@@ -167,7 +167,7 @@ describe("query", () => {
     expect(said).toMatchObject({ code: "timeout" });
   });
 
-  test("connect() opens no socket if it is aborted while waiting for the callback `query`", async () => {
+  test("connect() opens no socket after an abort during the `query` callback", async () => {
     const node = new FakeNode();
     const abort = new AbortController();
     let answer: (query: Record<string, string>) => void = () => undefined;

@@ -147,7 +147,7 @@ describe("credits", () => {
     const payloads = Array.from({ length: 16 }, () => pattern(64 * KIB));
     for (const payload of payloads) socket.data(1, payload);
     await settled();
-    // The pipe has read only 64 KiB. The client sends its first credit after 128 KiB have been read.
+    // No credit is due yet: the pipe has read 64 KiB, and the threshold is 128 KiB.
     expect(bytesOf(socket)).toEqual([]);
     release();
     socket.end(1, ...payloads);

@@ -46,7 +46,7 @@ async function connectTo(url: string): Promise<{ node: FakeNode; client: Flotill
 }
 
 describe("when the browser goes offline", () => {
-  test("a client of a remote node disconnects until the browser is online again", async () => {
+  test("a client disconnects from a remote node, and reconnects once the browser is back online", async () => {
     const { node, client } = await connectTo("ws://node.test/ws");
     const attempts: number[] = [];
     client.on("reconnecting", ({ attempt }) => void attempts.push(attempt));

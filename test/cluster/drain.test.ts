@@ -265,7 +265,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("shutdown reports clients as timed out if their target node crashes, and moves the remaining clients", async () => {
+  test("shutdown still moves clients to a healthy node when another target node crashes", async () => {
     const { sim, crowd, nodes: [a, b, c] } = await three(71, (target) => target === "b" ? 1e9 : 50);
     for (let index = 0; index < 100; index++) crowd.connect(a, `client-${index}`);
     const leaving = a.cluster.shutdown({ deadlineMs: 8_000 });

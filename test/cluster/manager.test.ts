@@ -268,7 +268,7 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
-  test("only SDK clients acknowledge messages and reply to requests, whichever node they are on", async () => {
+  test("local and remote SDK clients acknowledge messages and reply to requests, but plain clients do not", async () => {
     const sim = new SimCluster(8);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     await sim.whole();

@@ -186,7 +186,7 @@ describe("a whenClosed listener", () => {
     expect(told).toEqual(["open: false", "second", "late", "at once"]);
   });
 
-  test("disconnecting a slow client calls the `whenClosed` listener, but dropping its messages does not", async () => {
+  test("an outbox calls the `whenClosed` listener when it disconnects a slow client, but not when it drops messages", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 100, slowConsumer: "drop" });
     let told = 0;
     fixture.outbox.whenClosed(() => told++);

@@ -120,7 +120,7 @@ describe("a burst of messages in one turn", () => {
 });
 
 describe("a message that the queue does not limit", () => {
-  test("a message that is exempt from outboxBytesMax does not cause a client with a backlog to be disconnected", async () => {
+  test("a slow client is not disconnected for a message that is exempt from outboxBytesMax", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000 });
     await fixture.sendInTurns("x".repeat(5_000));
     fixture.outbox.send("x", 1, () => {}, Infinity, false);

@@ -132,7 +132,7 @@ describe("unknown connections", () => {
     expect(count.asked).toBe(1);
   });
 
-  test("an earlier failed lookup does not keep resolve() from returning as soon as the id is registered", async () => {
+  test("a pending resolve() returns as soon as the id is registered, even if an earlier lookup failed", async () => {
     const it = world([0, 0]);
     const [a, b] = it.nodes as [Node, Node];
     it.network.joinAll();

@@ -46,9 +46,8 @@ async function resultsOf(testFile: string, names: readonly string[]): Promise<Re
 }
 
 describe("when all guards are present", () => {
-  // A control: the guards' tests must pass in the unmodified copy of the sources. Unless `full` is set, only
-  // the first guard's test runs in this block, because `npm test` already runs all of them on the original
-  // sources.
+  // Checks that the guards' tests pass before any guard is removed. `npm test` already runs these tests on
+  // the original sources, so one of them is enough here unless `full` is set.
   const controls = full ? GUARDS : GUARDS.slice(0, 1);
   for (const [testFile, guards] of Map.groupBy(controls, ({ testFile }) => testFile)) {
     test(`the tests in ${testFile} pass`, async () => {

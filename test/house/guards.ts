@@ -338,7 +338,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#membersInTurn(textOf(data))",
     instead: "this.#members(textOf(data))",
     testFile: "test/channel/bad_input.test.ts",
-    testName: "a node answers one members() call per event loop turn for as long as the client is connected",
+    testName: "a node answers only one of a client's members() calls per event loop turn",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
@@ -394,8 +394,7 @@ const GUARANTEES: readonly Guard[] = [
     guard: 'for (const call of sent) this.#answered(call, "node-lost");',
     instead: 'for (const call of sent) this.#answered(call, "unsent");',
     testFile: "test/router/moving.test.ts",
-    testName:
-      "if a client's node is lost, queued messages are rerouted to the client's new node and keep their order",
+    testName: "queued messages follow a client to its new node, in order, when the old node is lost",
   },
   {
     harm: "onMessage gets a client's next message before it has handled the previous one",

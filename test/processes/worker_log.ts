@@ -14,7 +14,7 @@ const PIECE_BYTES = 1_048_576;
 export class WorkerLog {
   readonly path: string;
   readonly #ends: End[] = [];
-  /** Lines such as `up b` and `down b timeout`. Excludes outcomes and call counts. */
+  /** All log lines except outcomes and call counts. Examples: `up b`, `down b timeout`. */
   readonly #others: string[] = [];
   #highest = 0;
   /** How many calls the worker made before its latest restart. */

@@ -94,7 +94,7 @@ describe("re-forming a cluster that lost its quorum", () => {
     );
   });
 
-  test("a node does not re-form a cluster that its peers have rejoined with new raftIds", () => {
+  test("a node does not re-form the cluster if its peers are already members under new raftIds", () => {
     const nodes = { 1: "a", 2: "b", 3: "c" };
     const peers = { a: identity(4, OURS), b: identity(5, OURS) };
     const own = identity(3, OURS);

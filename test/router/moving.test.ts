@@ -19,7 +19,7 @@ describe("when a node is lost", () => {
     expect(cluster.idle).toBe(true);
   });
 
-  test("if a client's node is lost, queued messages are rerouted to the client's new node and keep their order", async () => {
+  test("queued messages follow a client to its new node, in order, when the old node is lost", async () => {
     const cluster = new FakeCluster(3);
     cluster.network.laneBytes = 2_000;
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];

@@ -33,7 +33,7 @@ describe("a message with a messageId", () => {
     expect(sink.received).toEqual(["1", "2", "3", "1", "1"]);
   });
 
-  test("a messageId is remembered for longer than rememberMs while its call is still pending", async () => {
+  test("a messageId does not expire while its message is still being delivered", async () => {
     const cluster = new FakeCluster(1, { router: { rememberMs: 1_000 } });
     const a = cluster.node(0);
     const sink = a.connect("alice", 0);

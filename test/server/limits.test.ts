@@ -271,8 +271,8 @@ describe("limits", () => {
       client.send(OPCODE.binary, message);
       client.send(OPCODE.binary, encodeCredit(1, sent, 1));
     }
-    // The client has sent one credit frame after each message. Credit frames bypass the onMessage queue, so
-    // counting them shows how many messages the server has read.
+    // Counts credit frames to find out how many messages the server has read. One credit frame follows each
+    // message, and credit frames bypass the onMessage queue.
     const { clientFrames } = cluster;
     await until("the server reads messages", () => clientFrames.length > 1_000);
     for (let trips = 0; trips < 10; trips++) await (await fetch(`${listener.url}/healthz`)).text();

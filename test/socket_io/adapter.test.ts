@@ -357,7 +357,8 @@ describe("events for other servers", () => {
   });
 
   test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
-    // Only the adapter's timer has this fractional delay, because the node rounds the delay of its own timer.
+    // The fraction identifies the adapter's timer. The node also sets a timer for this timeout, but rounds
+    // the delay.
     const timeoutMs = 54_321.5;
     const open = new Set<Timer>();
     const clock: Clock = {
@@ -477,7 +478,7 @@ describe("nodes", () => {
     client.disconnect();
   });
 
-  test("a closed server stays out of the cluster if a slow middleware calls socket.join()", async () => {
+  test("a late socket.join() from a middleware does not make a closed server rejoin the cluster", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
     const pending = new Promise<typeof b.socket>((resolve) => b.io.use(resolve));

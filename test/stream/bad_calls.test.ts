@@ -148,7 +148,7 @@ describe("a call that sends a stream", () => {
     await world.expectNothingLeft();
   });
 
-  test("the result of an aborted stream with delivery `message` counts bytes that were buffered but never sent to the client", async () => {
+  test("with delivery `message`, an aborted stream includes unsent bytes in `result.bytes`", async () => {
     const world = await StreamWorld.of(1);
     const sink = world.a.connect("plain");
     await world.ready();

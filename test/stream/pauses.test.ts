@@ -103,7 +103,7 @@ describe.each(PLACES)("to a client %s, from a source that pauses", (_, nodes) =>
     },
   );
 
-  test("a client that starts reading late gets a stream's partial chunk without waiting for the paused source", async () => {
+  test("a client that starts reading late gets all buffered data, even while the source is paused", async () => {
     const world = await StreamWorld.of(nodes);
     const plain = world.b.connect("plain", 0);
     await world.ready();

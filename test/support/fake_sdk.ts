@@ -91,7 +91,7 @@ export class FakeSdk extends FakeSink {
     this.#tellSoon();
   }
 
-  /** Sends an empty reply to a message. For any other request, echoes the request's data. */
+  /** Answers a request by echoing its data. A request with the topic `TOPIC.message` gets an empty reply. */
   #reply({ number, topic, data }: RequestFrame): void {
     if (topic === TOPIC.message) this.messages.push(data);
     if (this.#reading) this.say(encodeReply(number, topic === TOPIC.message ? "" : data));

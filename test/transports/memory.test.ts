@@ -187,7 +187,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atB.take()]).toEqual([["seen b"], ["seen a", "a: healed"]]);
   });
 
-  test("a node that starts during a partition is on the same side as the nodes that partition() did not list", async () => {
+  test("a node that starts during a partition can reach only the nodes that were not passed to partition()", async () => {
     const { clock, hub, a, atA } = await pair({ faults: {} });
     hub.partition([["a"]]);
     const c = hub.transport("c");
@@ -198,7 +198,7 @@ describe("MemoryHub", () => {
     expect([atA.take(), atC.take()]).toEqual([[], ["seen b"]]);
   });
 
-  test("a lossless hub keeps packets in order when a second partition() call reconnects two nodes", async () => {
+  test("a lossless hub keeps packets in order when a new partition replaces the old one", async () => {
     const { clock, hub, a, atB } = await pair({ features: ["lossless"], faults: {} });
     hub.partition([["a"], ["b"]]);
     a.send("b", utf8("first"));

@@ -36,7 +36,8 @@ export class BrokerPeers {
     if (this.#nodeIds.size <= PEERS_MAX) return;
     for (const [oldChannel, oldNodeId] of this.#nodeIds) {
       this.#nodeIds.delete(oldChannel);
-      // The node may have changed its secret, and thereby its channel. Keeps the entry for the new channel.
+      // Keeps the node's entry if it points to a newer channel. A node gets a new channel when its secret
+      // changes.
       if (this.#channels.get(oldNodeId) === oldChannel) this.#channels.delete(oldNodeId);
       break;
     }

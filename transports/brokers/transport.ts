@@ -38,8 +38,8 @@ import { RateLimitByKey } from "./rate_limit.ts";
  */
 const DECRYPTIONS_PER_SECOND_MAX = 1_024;
 /**
- * The maximum number of nodes that this node answers with an introduction per second. Each of them gets
- * at most `ANSWERS_EACH_MAX` answers per second.
+ * How many nodes per second get a reply to their introductions. Each node gets at most
+ * `ANSWERS_EACH_MAX` replies per second.
  */
 const ANSWERED_PER_SECOND_MAX = 256;
 const ANSWERS_EACH_MAX = 4;

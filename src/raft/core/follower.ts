@@ -37,8 +37,8 @@ export function stepFollower(raft: Raft, message: Message): StepResult {
       return "taken";
     case "read-index":
       if (raft.lead === NO_ID) return "no-leader";
-      // A follower forwards only its own read requests, because the leader answers the member that forwarded
-      // the request.
+      // Does not forward another member's read request. The leader would reply to this follower, and the
+      // other member would never get the reply.
       if (message.from !== raft.id) return "ignored";
       raft.send({ ...message, to: raft.lead });
       return "taken";
@@ -104,8 +104,8 @@ function handleAppend(raft: Raft, message: AppendMessage): StepResult {
     acknowledge(raft, message, last);
     return "taken";
   }
-  // Up to `index`, the leader has no entry with a term above `logTerm`. So the hint skips this follower's
-  // entries with higher terms, which cannot match.
+  // `hint` tells the leader where to retry. It skips local entries with a term above `logTerm`, because the
+  // leader's log has no such terms up to `index`.
   const { index: hint, term: hintTerm } = raft.log.lastNotAfter(Math.min(index, raft.log.lastIndex), logTerm);
   raft.send({
     type: "append-response",

@@ -111,7 +111,7 @@ function handleAppendResponse(raft: Raft, progress: Progress, message: AppendRes
     return;
   }
   if (message.index > raft.log.lastIndex) return;
-  // An acknowledgement ends the `probe` state even if it does not advance `match`, but only repeats it.
+  // In the `probe` state, a duplicate acknowledgement of `match` is enough to resume replication.
   const relevant = progress.maybeUpdate(message.index) ||
     (progress.match === message.index && progress.state === "probe");
   if (!relevant) return;

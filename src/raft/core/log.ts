@@ -105,8 +105,8 @@ export class RaftLog {
     entries: readonly Entry[],
   ): number | undefined {
     if (!this.matches(index, term)) return undefined;
-    // Skips the entries that the log already has. Rewriting them would truncate the log, so a delayed append
-    // could delete newer entries.
+    // Skips the entries that the log already has. `append()` truncates the log, so a delayed message could
+    // otherwise delete newer entries.
     const fresh = entries.findIndex((entry) => !this.matches(entry.index, entry.term));
     if (fresh >= 0) this.append(fresh === 0 ? entries : entries.slice(fresh));
     const last = index + entries.length;
@@ -172,8 +172,7 @@ export class RaftLog {
     if (last === undefined) return;
     this.#applying = last.index;
     this.#applyingBytes += entryBytesOf(entries);
-    // Pauses applying at the byte limit. If `entries` ends before the commit index, the limit has cut the
-    // batch short.
+    // Pauses if the byte limit is reached, or if the next committed entry did not fit within the limit.
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax || last.index < this.committed;
   }
 

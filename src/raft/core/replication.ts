@@ -78,7 +78,7 @@ export function broadcastHeartbeat(raft: Raft): void {
   for (const id of raft.tracker.members) {
     const progress = raft.tracker.progress(id);
     if (id === raft.id || progress === undefined) continue;
-    // The follower must not commit beyond `match`, because its later entries may differ from the leader's.
+    // The follower must not commit entries after `match`, because they may differ from the leader's entries.
     const commit = Math.min(progress.match, raft.log.committed);
     raft.send({ type: "heartbeat", from: raft.id, to: id, term: raft.term, commit, round });
     progress.sentCommit(commit);

@@ -172,8 +172,8 @@ export interface VoteResponse extends Envelope {
   readonly type: "vote-response" | "pre-vote-response";
   readonly reject: boolean;
   /**
-   * The responder's commit index and the term of the entry at that index. A responder sets them only if it
-   * cannot become leader and refuses the vote. Otherwise both are 0.
+   * The responder's commit index and the term of the entry at that index. Set only in a rejection from a
+   * member that cannot become leader. Otherwise both are 0.
    */
   readonly commit: number;
   readonly commitTerm: number;

@@ -27,7 +27,7 @@ interface Pending {
   readonly sequence: number;
   readonly wait: Wait<Result>;
   readonly bytes: number;
-  /** The encoded command. The encoding includes the session id in `session`. */
+  /** The encoded command. Must be encoded again when `session` changes. */
   payload: Bytes;
   session: number;
   /**

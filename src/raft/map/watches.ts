@@ -25,8 +25,8 @@ export class Watches {
   #hasNews = false;
   #stopped = false;
   /**
-   * The replicated state whose changes have been reported to the listener. Kept when the node leaves a
-   * cluster, for comparison with the state of the next cluster.
+   * The state that is being watched. Kept after the node leaves a cluster, so that it can be compared with
+   * the next cluster's state.
    */
   #state: ReplicatedState | undefined;
   /**

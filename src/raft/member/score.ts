@@ -52,9 +52,8 @@ export class Handover {
   #betterSince: number | undefined;
 
   /**
-   * Whether the handover is due. `own` is this node's score, and `other` is the score of its possible
-   * successor. `other` must stay at least `TRANSFER_POINTS` ahead until `TRANSFER_AFTER_MS` have passed.
-   * `now` is the monotonic time in ms.
+   * Returns true once `other` has exceeded `own` by at least `TRANSFER_POINTS` for `TRANSFER_AFTER_MS`. `own`
+   * is this node's score, and `other` is the possible successor's score. `now` is the monotonic time in ms.
    */
   isDue(own: number, other: number, now: number): boolean {
     if (other - own < TRANSFER_POINTS) this.#betterSince = undefined;

@@ -132,8 +132,8 @@ export class Founder {
   }
 
   /**
-   * Called when a peer disconnects. Abandons any plan to form a cluster that the peer has proposed. Also
-   * withdraws this node's own plan if the peer is part of it.
+   * Called when a peer disconnects. Abandons that peer's plan to form a cluster. Also withdraws this node's
+   * own plan if the plan includes the peer.
    */
   down(nodeId: string): void {
     if (this.#agreed?.coordinator === nodeId) this.#agreed = undefined;

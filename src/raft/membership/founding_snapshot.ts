@@ -14,9 +14,8 @@ import { ReplicatedState } from "../state/replicated_state.ts";
 const TOKENS_PER_MS = 1_024;
 
 /**
- * Returns the first snapshot of a cluster. A new cluster starts with an empty state. A re-formed cluster
- * starts with the state after applying the whole log of `former`, the coordinator's member in the old
- * cluster.
+ * Returns the first snapshot of a cluster. A new cluster starts with an empty state. For a re-formed cluster,
+ * `former` is this node's member of the old cluster, and the snapshot covers that member's whole log.
  */
 export function foundingSnapshot(
   { clusterId, members }: Plan,

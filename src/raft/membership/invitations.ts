@@ -69,8 +69,8 @@ export class Invitations {
   }
 
   /**
-   * Tells peers that they were added to the cluster (`welcome`) or removed from it (`retire`). Does nothing
-   * while there is a leader, because the leader sends these frames itself.
+   * While there is no leader, tells peers that they were added to the cluster (`welcome`) or removed from it
+   * (`retire`). Normally the leader sends these frames.
    */
   tell(): void {
     const member = this.#holder.active;
@@ -95,7 +95,7 @@ export class Invitations {
 }
 
 /**
- * Returns the snapshot in a `welcome` frame. Throws `malformed` if the snapshot is invalid or does not
+ * Extracts the snapshot from a `welcome` frame. Throws `malformed` if the snapshot is invalid or does not
  * contain the member `raftId`.
  */
 export function readWelcome(

@@ -114,9 +114,8 @@ export class MemberRequests {
   }
 
   /**
-   * Starts a leadership transfer and returns true if this member leads a cluster with a witness. This leader
-   * must not be removed yet, because it may be the only node with all entries. The transfer copies the
-   * entries to the new leader.
+   * If `member` leads a cluster with a witness, starts a leadership transfer and returns true. The leader may
+   * be the only node with all entries, so it must not be removed until its successor has them too.
    */
   #mustHandOver(member: RaftMember): boolean {
     if (!member.leads || member.witnesses.length === 0) return false;

@@ -270,7 +270,8 @@ export class Membership implements MemberHolder {
   #welcomed(nodeId: string, frame: RaftFrame & { kind: "welcome" }): void {
     const storage = this.#storage;
     if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return;
-    // A removed node must restart before it joins a cluster again, unless it has agreed to form that cluster.
+    // After its removal from a cluster, this node ignores `welcome` frames until it restarts. The exception
+    // is a welcome to a new cluster that this node has agreed to form.
     if (this.#removed && !this.#founder.agreedTo(frame.clusterId)) return;
     if (storage.clusterId === frame.clusterId || this.#suspended !== undefined) return;
     let snapshot: Snapshot;
@@ -307,8 +308,8 @@ export class Membership implements MemberHolder {
     // The `retire` frame may come from a deposed leader. The frame is outdated if this node has applied at
     // least as many entries as the sender and is still a member.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
-    // A removed node must restart before it joins again. If this process has never seen a leader, assume that
-    // the node has already restarted since its removal.
+    // A removed node may rejoin only after a restart. A process that has never seen a leader probably started
+    // after the removal, so it may rejoin at once.
     this.#removed ||= this.#hadLeader && !again;
     this.#startOver(whyRetired(own, frame, this.#hadLeader));
   }

@@ -84,7 +84,8 @@ export function errandsOf(estate: Estate): Errands {
       else retire.push({ nodeId, raftId, again: true });
     } else if (isMember) welcome.push(nodeId);
     else if (inactive || leaving) continue;
-    // The peer disconnected while joining, so the leader removed its raftId. The peer needs a new one.
+    // A removed raftId cannot be reused, so the peer must take a new one. This happens if the peer
+    // disconnected while joining.
     else if (estate.isRemoved(raftId)) retire.push({ nodeId, raftId, again: true });
     else newcomers.push([nodeId, node]);
   }

@@ -25,8 +25,8 @@ export type SqliteOptions =
     /**
      * Whether the storage is being reopened after a disk failure. Default false.
      *
-     * If true, data that a failed sync may have lost are written again. The file must then already exist, and
-     * the disk must have `ROOM_BYTES_MIN` bytes free, or the call throws `storage-failed`.
+     * Reopening rewrites any data that a failed sync may have lost. It throws `storage-failed` if the file is
+     * missing or the disk has fewer than `ROOM_BYTES_MIN` bytes free.
      */
     readonly hasFailed?: boolean;
   }

@@ -141,7 +141,7 @@ export function asidePath(path: string, clusterId: string): string {
  */
 export function writeWhole(path: string, write: (draft: string) => void): void {
   const draft = `${path}.draft`;
-  // Deletes any draft files that a crash left behind.
+  // A crash may have left these temporary files behind.
   for (const left of [draft, `${draft}-journal`]) rmSync(left, { force: true });
   write(draft);
   renameSync(draft, path);

@@ -33,7 +33,7 @@ const CREATE_AGAIN_MS = 1_000;
 /** A cluster gets a witness only if it has exactly this many voters, not counting the witness. */
 const DATA_VOTERS = 2;
 
-/** The witness of a two-node cluster, or a witness that is ready to be added. */
+/** The ids and health of a witness. The witness may not have been added to the cluster yet. */
 export interface PresentWitness {
   readonly nodeId: string;
   readonly raftId: RaftId;
@@ -111,12 +111,10 @@ export class SharedWitness {
 
   /**
    * Returns how many nodes must be connected to re-form the cluster (see `Identity.nodesToReform`). Returns 0
-   * if this node must not re-form it: the node has a leader, may still get the witness's vote, or must wait
-   * for an operator.
+   * to forbid re-forming if this node has a leader or may still get the witness's vote.
    *
-   * `hadLeader` says whether this node has known a leader since it started. If it has not, only the witness's
-   * record can show whether the cluster grew while this node was down. If that record is lost, an operator
-   * must decide.
+   * Also returns 0 if the witness's record is lost and this process has never seen a leader (`hadLeader` is
+   * false). The cluster may have grown while this node was down, so an operator must decide.
    */
   nodesToReform(member: RaftMember, hadLeader: boolean): number {
     if (member.hasLeader) return 0;
@@ -132,9 +130,9 @@ export class SharedWitness {
   }
 
   /**
-   * Records that an operator has asked to remove the witness `raftId`. The operator thereby confirms that no
-   * absent node has newer log entries. So two connected nodes may now re-form the cluster if the witness does
-   * not vote for this node.
+   * Records that an operator has asked to remove the witness `raftId`. From now on, two connected nodes may
+   * re-form the cluster without the witness's vote. The operator must have checked that no absent node has
+   * newer log entries.
    */
   giveUp(raftId: RaftId): void {
     this.#givenUp = raftId;

@@ -187,8 +187,8 @@ function withHost({ url, method, headers, body, signal }: Request): Request {
 }
 
 /**
- * Returns a client limit that keeps partly received messages within half of the memory, even if every client
- * sends a message of the maximum size. Bun offers no way to measure these messages directly.
+ * Returns how many clients can each send a message of the maximum size before half of the memory is full.
+ * Assumes this worst case because Bun does not report the size of partly received messages.
  */
 function connectionsInMemory({ messageBytesMax }: ListenSettings): number {
   return Math.floor(memoryBytes() / 2 / messageBytesMax);

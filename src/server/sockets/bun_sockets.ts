@@ -169,8 +169,8 @@ class BunSocket implements RawSocket {
   owner: ServerSocket | undefined = undefined;
   readonly #ws: BunWebSocket;
   /**
-   * The batch of messages to send at the end of this event loop turn. If undefined, `send()` sends the turn's
-   * first message immediately. Otherwise `send()` adds every message to the batch.
+   * The batch of messages to send at the end of this event loop turn. Undefined while the socket is not
+   * batching. Batching starts with the second message in one turn.
    */
   #held: (string | Uint8Array<ArrayBuffer>)[] | undefined = undefined;
   #heldBytes = 0;
@@ -195,8 +195,7 @@ class BunSocket implements RawSocket {
     }
     this.#held ??= [];
     if (this.#held.push(data) === 1 && this.owner !== undefined) corks.add(this.owner);
-    // Overestimates the size of text, which is faster than measuring it. A UTF-16 unit takes at most three
-    // bytes in UTF-8.
+    // Measuring a string's UTF-8 size is slow, so this uses the upper bound of three bytes per UTF-16 unit.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
     return true;
   }

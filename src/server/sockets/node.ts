@@ -426,7 +426,7 @@ class NodeSocket implements RawSocket {
     this.#unwritten++;
     const { frames } = this.#shared;
     const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
-    // Messages stay in order whichever call sends them, because the ws package writes to `#tcp`
+    // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `#tcp`
     // synchronously.
     if (frame === undefined) this.#webSocket.send(data, this.#written);
     else this.#tcp.write(frame, this.#written);

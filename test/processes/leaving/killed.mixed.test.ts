@@ -71,8 +71,8 @@ for (const mesh of share(MESHES, 0, MESHES.length)) {
         expect(leaving.runs).toBe(true);
         await killed.kill();
         if (killed !== leaving) await leaving.left();
-        // Restarts the leaving node and the killed node. Their plain WebSocket clients may have no working
-        // redirect, and can then reconnect only to their original node.
+        // Restarts the stopped nodes, because a plain WebSocket client without a working redirect can
+        // reconnect only to its original node.
         await Promise.all([...new Set([leaving, killed])].map((node) => node.start(fleet.others(node))));
         await fleet.whole();
         await until("all clients are connected", () => fleet.connected === CLIENTS, BACK_MS);

@@ -132,7 +132,7 @@ describe("History", () => {
     expect(moments.toSorted((a, b) => a - b)).toEqual(moments);
   });
 
-  test("a history lists an unfinished operation with an unknown outcome", () => {
+  test("a history records the outcome of an unfinished operation as unknown", () => {
     const history = new History(clock, fateOf);
     void history.record(3, "k", { kind: "set", value: "a" }, () => new Promise(() => {}));
     expect(history.operations()).toMatchObject([{ client: 3, returnedAt: undefined, answer: undefined }]);

@@ -37,10 +37,7 @@ interface Frame {
   readonly register: Register;
   options: readonly number[];
   next: number;
-  /**
-   * Whether `options` has been switched to the writes with an unknown outcome. The search tries these writes
-   * last.
-   */
+  /** True once `options` holds the writes whose outcome is unknown. The search tries these writes last. */
   widened: boolean;
 }
 

@@ -58,7 +58,7 @@ describe("a hostile peer", () => {
     const clusterId = c.clusterId ?? "";
     for (const again of [true, false]) {
       for (const raftId of [c.raftId, b.raftId]) {
-        // A deposed leader that has not heard of node c's membership could send this frame.
+        // A deposed leader could send this frame if it does not know that node c has joined.
         say(a, c, encodeFrame({ kind: "retire", clusterId, lineage: [], raftId, index: 1, again }));
       }
     }

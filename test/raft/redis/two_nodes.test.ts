@@ -116,10 +116,7 @@ describe.skipIf(withoutBrokers)("two nodes with a witness in Redis", () => {
     return answer;
   };
 
-  /**
-   * Waits until the witness is a member. Detects this by checking that writing to the map changes the witness
-   * record.
-   */
+  /** Waits until writes to the map reach the witness's record, which shows that the witness is a member. */
   const followed = async (pair: Pair): Promise<void> => {
     const values = async (): Promise<string> => {
       const keys = await ask(["KEYS", "flotilla:*"]) as string[];

@@ -152,8 +152,8 @@ export class Checker {
     }
     const voters = raw?.status().configuration.voters;
     for (const half of voters === undefined ? [] : [voters.incoming, voters.outgoing]) {
-      // If no machine has a member's raftId, that member has lost its disk. It may have stored the entry
-      // before the loss, so it counts towards the majority.
+      // A member without a machine has lost its disk. The entry may have been on that disk, so the member
+      // counts towards the majority.
       const has = (id: RaftId): boolean => {
         const holder = this.#machines.find((each) => each.raftId === id);
         return holder === undefined || holder.disk.isDurable(index, term);

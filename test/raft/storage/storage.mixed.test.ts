@@ -59,7 +59,7 @@ class Expected {
 }
 
 test(
-  "acknowledged changes survive when the writing process is killed, and every runtime can read them",
+  "every runtime can read all acknowledged changes after the writing process is killed",
   async () => {
     const folder = emptyFolder();
     const expected = new Expected();

@@ -1,6 +1,6 @@
 /**
- * Tests hybrid clusters during Redis and RabbitMQ outages, in real time. The nodes reach RabbitMQ through a
- * relay. In `npm test`, other tests use the same RabbitMQ server, so only the relay is interrupted.
+ * Tests hybrid clusters during Redis and RabbitMQ outages, in real time. `npm test` shares one RabbitMQ
+ * server among tests, so it simulates an outage by interrupting a relay in front of that server.
  */
 import { afterAll, beforeAll, describe } from "bun:test";
 import { type AmqpRelay, startAmqpRelay } from "../../support/amqp_relay.ts";

@@ -98,7 +98,7 @@ describe("BrokerTransport", () => {
     expect(() => new Station(world, "a", { secret: undefined, dev: true })).not.toThrow();
   });
 
-  test("discovery over a broker waits up to half a second for the first node to answer", async () => {
+  test("discovery over a broker ends after half a second if no node answers", async () => {
     const { clock, broker } = await two();
     for (const [world, ms] of [[broker, 100], [new FakeBroker(clock), 500]] as const) {
       const late = new Station({ broker: world, clock }, "late");
