@@ -474,12 +474,17 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#checkRunning(`look up ${shown(connectionId)}`);
     const timeoutMs = this.#parts.options.deliveryTimeoutMs;
     const description = await this.#parts.directory.describe(connectionId, { timeoutMs });
+    // A shutdown ends the lookup without a result, even if the connection exists.
+    if (description === undefined) this.#checkRunning(`look up ${shown(connectionId)}`);
     return description && { connectionId, nodeId: description.nodeId, ...description.details };
   }
 
   async listConnections(options: ListOptions): Promise<ConnectionPage> {
     await this.#joined("list connections");
-    return await this.#parts.directory.list(options);
+    const page = await this.#parts.directory.list(options);
+    // After a shutdown, the page lacks the connections of the peers that had not answered yet.
+    this.#checkRunning("list connections");
+    return page;
   }
 
   /**
@@ -641,10 +646,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const report = await this.#drain.run(deadlineMs, true);
     this.#state = "stopped";
     this.#health?.cancel();
-    this.#joining.stop();
     this.#rebalance?.stop();
     if (!force) await raft?.leave();
     router.stop();
+    // Ends the pending lookups. If the router were still running, it would report their messages as `not-found`.
+    this.#joining.stop();
     this.#channels.stop();
     this.#nodeRequests.stop();
     await links.stop();

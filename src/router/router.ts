@@ -209,6 +209,8 @@ export class ClusterRouter implements LinkService {
     let denied: number | undefined;
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
+      // A shutdown ends the lookup without a result, even if the connection exists.
+      this.#checkRunning("close a connection");
       // Give up if the lookup returns the route that has just failed. Retrying that route could loop forever.
       if (route === undefined || route.stamp === denied) return false;
       const { nodeId, handle } = route;

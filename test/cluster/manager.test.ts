@@ -11,6 +11,7 @@ import { createCluster } from "../../src/create.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { FakeSink } from "../support/fake_sink.ts";
+import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
 
@@ -337,6 +338,38 @@ describe("a node of the cluster", () => {
     expect(warnings).toEqual([
       "refused a client, because this node was not started: call start() of the cluster",
     ]);
+  });
+
+  test.each<[string, boolean]>([
+    ["with", true],
+    ["without", false],
+  ])("a node %s Raft that shuts down while joining does not report a client as absent", async (_, raft) => {
+    const sim = new SimCluster(1);
+    (await sim.node("a")).connect("bob");
+    sim.hub.setFaults({ latencyMs: 100 });
+    const { cluster } = await sim.node("b", { raft });
+    const results = Promise.all([
+      cluster.deliver(["bob"], "hi").then((outcomes) => outcomes.get("bob")),
+      codeOf(cluster.request("bob", "hi")),
+      codeOf(cluster.closeConnection("bob")),
+      codeOf(cluster.getConnection("bob")),
+    ]);
+    await sim.settle(cluster.shutdown());
+    expect(await sim.settle(results)).toEqual(["node-lost", "node-lost", "not-running", "not-running"]);
+    await sim.stop();
+  });
+
+  test("listConnections() rejects with `not-running` if the node shuts down before a peer answers", async () => {
+    const sim = new SimCluster(1);
+    (await sim.node("a")).connect("bob");
+    const { cluster } = await sim.node("b");
+    await sim.clock.runUntil(() => cluster.ready, 10_000);
+    sim.hub.setFaults({ latencyMs: 100 });
+    const code = codeOf(cluster.listConnections({ limit: 10 }));
+    await sim.clock.advance(1);
+    await sim.settle(cluster.shutdown({ force: true }));
+    expect(await sim.settle(code)).toBe("not-running");
+    await sim.stop();
   });
 
   test("after a failed start(), a node is not running and has no timers left", async () => {
