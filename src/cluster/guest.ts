@@ -1,5 +1,5 @@
 import { sleep } from "../lib/clock.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
+import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { ClusterManager, type ClusterParts } from "./manager.ts";
 
 /** How long a guest waits for the first answer of any node, in milliseconds. */
@@ -24,7 +24,7 @@ export class Guest extends ClusterManager {
   /**
    * Resolves when this node is connected to the other nodes, so that it can reach every client of the
    * cluster. If only some nodes answer in time, resolves without the others. If no node answers, shuts down
-   * and rejects with `timeout`.
+   * and rejects with `timeout`. Rejects with `not-running` if the guest stops while it waits.
    */
   override async start(): Promise<void> {
     await super.start();
@@ -57,5 +57,6 @@ export class Guest extends ClusterManager {
     const { clock } = this.#parts.options;
     const deadline = clock.now() + timeoutMs;
     while (this.running && !condition() && clock.now() < deadline) await sleep(clock, POLL_MS);
+    if (!this.running) throw notRunning(`start the guest ${shown(this.nodeId)}`, false);
   }
 }

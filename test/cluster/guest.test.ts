@@ -1,8 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createCluster, type Listener, type ServableCluster, serve } from "../../mod.ts";
 import { MemoryHub, seededRandom } from "../../src/testing.ts";
+import { codeOf } from "../support/code_of.ts";
 import { pendingCrypto } from "../support/pending_crypto.ts";
 import { SimClock } from "../support/sim_clock.ts";
+import { SimCluster, SimClusterNode } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
 
 const secret = "only the nodes know";
@@ -101,6 +103,15 @@ test("a guest fails to start when no node answers", async () => {
     'timeout: cannot start the guest "guest": no node of the cluster answered within 5000 ms',
   );
   expect(passer.running).toBe(false);
+});
+
+test("start() rejects with `not-running` if a guest is shut down while it waits for a node", async () => {
+  const sim = new SimCluster(1);
+  const { cluster } = new SimClusterNode(sim, "guest", { guest: true });
+  const code = codeOf(cluster.start());
+  await sim.clock.advance(100);
+  await sim.settle(cluster.shutdown());
+  expect(await sim.settle(code)).toBe("not-running");
 });
 
 test("a node forgets a guest soon after the guest has left", async () => {
