@@ -1,11 +1,14 @@
-/** Tests publications that are in flight while a node is drained or shuts down. */
+/** Tests publications and subscriptions that are in flight while a node is drained or shuts down. */
 import { expect, test } from "bun:test";
 import { type Cluster, connect, type FlotillaClient, type Published, silentLogger } from "../../mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
+import { opener } from "../../src/server/clients.ts";
+import { Replies } from "../../src/server/replies.ts";
 import { MemoryHub } from "../../transports/memory.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
+import { SimCluster } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
 
 function startNode(hub: MemoryHub, nodeId: string): Promise<ServedNode> {
@@ -78,4 +81,31 @@ test.each<[string, (client: FlotillaClient) => Promise<unknown>]>([
   database.resolve(true);
   await clock.advance(1_000);
   expect([heard, node.cluster.running]).toEqual([["bye"], false]);
+});
+
+test("a node that shuts down while joining does not close a subscribing client as unauthorized", async () => {
+  const sim = new SimCluster(1);
+  await sim.node("a");
+  sim.hub.setFaults({ latencyMs: 100 });
+  const { cluster } = await sim.node("b");
+  const open = opener(
+    cluster,
+    {},
+    new Replies(sim.clock),
+    { admitted: true, connectionId: "ann", ownId: false, identity: {}, expiresAt: Infinity },
+    {
+      url: "ws://b/ws?channel=news",
+      headers: new Headers(),
+      isSdk: false,
+      remote: undefined,
+      messageBytesMax: 100,
+    },
+  );
+  const closeCodes: number[] = [];
+  open({ bufferedBytes: 0, send: () => true, close: (code) => void closeCodes.push(code), terminate() {} });
+  await sim.clock.advance(1);
+  expect(cluster.ready).toBe(false);
+  await sim.settle(cluster.shutdown());
+  await sim.stop();
+  expect(closeCodes).toEqual([1001]);
 });
