@@ -4,10 +4,11 @@ import net, { type AddressInfo } from "node:net";
 import type { Duplex } from "node:stream";
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
+import { encodeMessage } from "../../src/client_protocol.ts";
 import { Hono } from "../../src/lib/hono.ts";
 import type { SocketEvent } from "../../src/lib/standard_socket.ts";
 import { acceptor } from "../../src/server/acceptor.ts";
-import { attach } from "../../src/server/attach.ts";
+import { attach, type AttachOptions } from "../../src/server/attach.ts";
 import type { ServerBindings } from "../../src/server/contract.ts";
 import { listen } from "../../src/server/listen.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
@@ -48,7 +49,45 @@ const options = {
   onMessage: (id: string, data: unknown) => cluster.routeText(id, `echo ${data}`),
 };
 
+/** Starts a `node:http` server with `attach()`, and returns its port. */
+async function attached(more: AttachOptions = {}): Promise<number> {
+  const server = createServer();
+  const attachment = attach(cluster, server, { ...options, ...more });
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  ends.push(() => server.close(), () => attachment.close());
+  return (server.address() as AddressInfo).port;
+}
+
+async function rawClient(port: number): Promise<RawClient> {
+  const client = await RawClient.connect(port, "/ws");
+  ends.push(() => client.destroy());
+  await until("the socket is open", () => client.status === 101);
+  return client;
+}
+
 describe("a server of node:http", () => {
+  test("attach() sends short and long messages in order", async () => {
+    await using client = await connect(`ws://127.0.0.1:${await attached()}/ws`, { reconnect: false });
+    const lengths = [1, 20_000, 2, 300_000, 3];
+    const heard: number[] = [];
+    client.on("message", (data) => heard.push(data.length));
+    const sink = cluster.connections.get("alice")?.sink;
+    for (const length of lengths) sink?.send(encodeMessage(new Uint8Array(length)));
+    await until("no more messages can arrive", () => heard.length === lengths.length || !client.connected);
+    expect(heard).toEqual(lengths);
+  });
+
+  test("attach() buffers the messages for a client that does not read, and sends them later", async () => {
+    const client = await rawClient(await attached());
+    client.pause();
+    const sink = cluster.connections.get("alice")?.sink;
+    const total = 200;
+    for (let sent = 0; sent < total; sent++) sink?.send("x".repeat(100_000));
+    expect(sink?.bufferedBytes).toBeGreaterThan(0);
+    client.resume();
+    await until("all messages have arrived", () => client.frames.length === total);
+  });
+
   test("attach() handles upgrades on the cluster's paths and leaves all other upgrades to the application", async () => {
     const server = createServer(async (request, response) => {
       let body = "";

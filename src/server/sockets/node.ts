@@ -1,6 +1,6 @@
 /**
  * The adapter for Node and Deno: node:http, with @hono/node-server for requests and the ws package for
- * sockets.
+ * sockets. `attach()` also uses this adapter on Bun.
  */
 import { Buffer } from "node:buffer";
 import { createServer, type IncomingMessage, ServerResponse } from "node:http";
@@ -30,6 +30,11 @@ import type { RawSocket, ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { Upload } from "./upload.ts";
 
+/**
+ * Whether the WebSocket's data pass through the TCP socket of `node:http`. Bun replaces the ws package with
+ * native code that bypasses this socket. On Bun, frames written to it would be reordered or lost.
+ */
+const USES_TCP_SOCKET = !("Bun" in globalThis);
 /** Each time this many more bytes of a long message arrive, the client's heartbeat timeout is reset. */
 const PROGRESS_BYTES = 16_384;
 /** The error code of the ws package for a message above its limit. */
@@ -417,13 +422,17 @@ class NodeSocket implements RawSocket {
       this.#fragments.add(data);
       return true;
     }
+    this.#unwritten++;
+    if (!USES_TCP_SOCKET) {
+      this.#webSocket.send(data, this.#written);
+      return true;
+    }
     if (!this.#corked) {
       this.#corked = true;
       this.#hasBacklog = this.#tcp.writableLength > 0;
       this.#tcp.cork();
       this.#shared.corks.add(this);
     }
-    this.#unwritten++;
     const { frames } = this.#shared;
     const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
     // Messages stay in order whichever call sends them, because the ws package writes to `#tcp`
