@@ -17,7 +17,7 @@ import { FakeCluster } from "../support/fake_cluster.ts";
 import { until } from "../support/until.ts";
 import { fasterClock } from "./adapter_fixture.ts";
 import { type OwnServer, serveApp, serveSockets } from "./own_server.ts";
-import { RawClient } from "./raw_client.ts";
+import { OPCODE, RawClient } from "./raw_client.ts";
 
 let cluster: FakeCluster;
 const ends: (() => unknown)[] = [];
@@ -86,6 +86,20 @@ describe("a server of node:http", () => {
     expect(sink?.bufferedBytes).toBeGreaterThan(0);
     client.resume();
     await until("all messages have arrived", () => client.frames.length === total);
+  });
+
+  test.each([
+    ["messagesPerSecond", "text"],
+    ["messagesPerSecond", "ping"],
+    ["bytesPerSecond", "text"],
+  ] as const)("attach() stops reading from a client that exceeds %s with %s frames", async (limit, kind) => {
+    const client = await rawClient(await attached({ limits: { [limit]: 1 } }));
+    const sink = cluster.connections.get("alice")?.sink;
+    ends.push(() => sink?.terminate?.());
+    await until("the server has stopped reading", () => {
+      client.send(OPCODE[kind], "hello");
+      return sink?.isPaused === true;
+    });
   });
 
   test("attach() handles upgrades on the cluster's paths and leaves all other upgrades to the application", async () => {

@@ -513,7 +513,10 @@ function attach(
   const meter = new FrameMeter();
   /** How many bytes of the unfinished message had arrived at the last call of `socket.heard()`. */
   let heardBytes = 0;
-  if (wanted.isNode !== true) {
+  if (!USES_TCP_SOCKET) {
+    const count = (data: Buffer): void => socket.arrived(1, data.length);
+    webSocket.on("message", count).on("ping", count).on("pong", count);
+  } else if (wanted.isNode !== true) {
     tcp.on("data", (bytes: Uint8Array) => {
       socket.arrived(meter.read(bytes), bytes.length);
       unfinished.update(socket, meter);
