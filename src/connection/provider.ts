@@ -15,9 +15,12 @@ const OPEN = 1;
  *
  * @example
  * ```ts
+ * import { systemClock } from "flotilla/parts";
+ *
  * const provider = new DefaultConnectionProvider(systemClock, {
  *   closed: (connectionId, sink) => cluster.unregisterConnection(connectionId, sink),
  * });
+ * cluster.setConnectionProvider(provider);
  * provider.add("alice", webSocket);
  * cluster.registerConnection("alice", { endpoint: "/chat" });
  * ```
