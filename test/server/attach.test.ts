@@ -88,11 +88,13 @@ describe("a server of node:http", () => {
     await until("all messages have arrived", () => client.frames.length === total);
   });
 
-  test.each([
-    ["messagesPerSecond", "text"],
-    ["messagesPerSecond", "ping"],
-    ["bytesPerSecond", "text"],
-  ] as const)("attach() stops reading from a client that exceeds %s with %s frames", async (limit, kind) => {
+  test.each(
+    [
+      ["messagesPerSecond", "text"],
+      ["messagesPerSecond", "ping"],
+      ["bytesPerSecond", "text"],
+    ] as const,
+  )("attach() stops reading from a client that exceeds %s with %s frames", async (limit, kind) => {
     const client = await rawClient(await attached({ limits: { [limit]: 1 } }));
     const sink = cluster.connections.get("alice")?.sink;
     ends.push(() => sink?.terminate?.());
