@@ -22,8 +22,8 @@
  *                                                        heartbeat timeout to allow for the transfer
  *   publication 10 | format u8 | time u48 | origin u48 | number u48 | channel | connectionId | userId | payload
  *                                                        a message to many clients: see `PublicationHead`.
- *                                                        Each string has a u16 length prefix. The ids are
- *                                                        empty if a server has published the message
+ *                                                        Each string has a u16 length prefix. The last two are
+ *                                                        empty unless a client has published the message
  *   removed   11 | channel                               the client is no longer subscribed to the channel,
  *                                                        and must not subscribe again by itself
  *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel
@@ -46,7 +46,7 @@
  * is how long ago it was first sent; 0 if it is not repeated. Nodes never repeat their requests, and their
  * `sender` is 0.
  *
- * The node numbers the streams and uses each number only once on a connection. It never sends more of a
+ * The node gives each stream a number that is unique on the connection. It never sends more of a
  * stream than the client's credit and the stream's window allow.
  */
 import {

@@ -26,9 +26,7 @@ export interface JoinOrder {
   readonly members: number;
 }
 
-/**
- * When the joins began, and when they had been replicated to all nodes, in milliseconds since the Unix epoch.
- */
+/** Two Unix timestamps in milliseconds: the start of the joins, and the end of their replication. */
 export interface Joined {
   readonly began: number;
   readonly ended: number;

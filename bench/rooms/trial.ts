@@ -31,7 +31,7 @@ export interface Plan {
 export interface Round {
   /** How many messages all clients together received per second. */
   readonly deliveriesPerSecond: number;
-  /** CPU time per delivery in microseconds, for all servers combined and for the clients. */
+  /** CPU time per delivery in microseconds. `servers` is the sum over all servers. */
   readonly cpuUs: { readonly servers: number; readonly clients: number };
   /** The latency while messages are published at a steady pace. */
   readonly latencyMs: Latency;

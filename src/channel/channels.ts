@@ -58,7 +58,7 @@ export interface ChannelsContext {
   readonly joined: Joined;
 }
 
-/** The options with which a connection of this node subscribes. */
+/** The options for subscribing a local client to a channel. */
 export interface SubscribeOptions extends MemberOptions {
   /** Whether to send the client `join` and `leave` events. Only for SDK clients. */
   readonly presence?: boolean;

@@ -7,9 +7,8 @@ import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
 /**
- * The maximum number of pending requests. The limit is twice as high for `isOnce` requests, which include
- * subscribe requests. The client can therefore resubscribe even when ordinary requests have reached the
- * limit.
+ * Ordinary requests are refused once this many requests are pending. `isOnce` requests are accepted until
+ * twice as many are pending, so that the client can still resubscribe.
  */
 const REQUESTS_MAX = 10_000;
 

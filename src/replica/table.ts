@@ -68,8 +68,8 @@ export class ClaimTable {
   /** Maps a slot to the slot of the next weaker claim on the same id. */
   readonly #weaker = new Map<number, number>();
   /**
-   * All generations. A generation is a group of one owner's claims that are dropped together. The entry of a
-   * dropped generation is undefined.
+   * A generation is a group of claims that have the same owner and are dropped together. Dropping a
+   * generation sets its element in this array to `undefined`.
    */
   readonly #generations: (Generation | undefined)[] = [];
   readonly #freeGenerations: number[] = [];

@@ -20,8 +20,8 @@ export interface Message {
 }
 
 /**
- * The answer to one call, from the node that owns the connection. `held` means that this owner has refused
- * the message because the client is slow. The owner will tell the caller when to send the message again.
+ * The answer to one call, from the node that owns the connection. `held` means that the client is slow: the
+ * caller must keep the message until the owner asks for it again.
  */
 export type Answer = Outcome | "held";
 

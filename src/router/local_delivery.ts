@@ -20,9 +20,9 @@ const SWEEP_SIZE_MIN = 1_024;
  */
 interface Hold {
   /**
-   * The peers whose messages this node currently refuses with `held`. After one refusal, this node also
-   * refuses the peer's later messages, so that they cannot overtake the refused message. A peer stays in this
-   * set until it resumes sending with the `starts` flag, or until the connection or the session ends.
+   * The peers whose messages to this client are refused with `held`. After one refusal, the peer's later
+   * messages are refused too, so that they cannot overtake the first. A peer stays in this set until it
+   * resumes sending with the `starts` flag, the client disconnects, or the session with the peer ends.
    */
   readonly marked: Set<Answers>;
   /** Peers that must be told when the connection accepts messages again. */

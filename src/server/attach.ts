@@ -192,11 +192,12 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
 }
 
 /**
- * Feeds an upgrade request back to the server as an ordinary request, without the `Upgrade` header. Does
- * nothing if the application has its own `upgrade` listener.
+ * A server without an `upgrade` listener treats upgrade requests as ordinary requests. `attach()` adds a
+ * listener, which turns that off. This function restores the behaviour for the application's own paths: it
+ * passes the request back to the server without the `Upgrade` header.
  *
- * A server treats upgrade requests as ordinary requests only while it has no `upgrade` listener, and
- * `attach()` has to add one. Servers that support `shouldUpgradeCallback` do not need this workaround.
+ * Does nothing if the application has its own `upgrade` listener. Not needed on servers that support
+ * `shouldUpgradeCallback`.
  */
 function answerWithoutUpgrade(this: HttpServer, ...args: unknown[]): void {
   const [{ method, url, httpVersion, rawHeaders }, stream, head] = args as [

@@ -34,8 +34,8 @@ export interface Serving {
   readonly random: Random;
   readonly logger: Logger;
   /**
-   * Must be called when the server listens on `port`. `usesTls` says whether clients must use `wss:` there.
-   * If other nodes connect at a separate port, `forNodes` describes that port.
+   * Call this once the server has started listening on `port`. `usesTls` says whether clients must use
+   * `wss:`. If other nodes connect at a separate port, `forNodes` describes that port.
    */
   listening(port: number, usesTls?: boolean, forNodes?: { port: number; usesTls: boolean }): void;
   /**

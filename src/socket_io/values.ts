@@ -7,7 +7,8 @@ type Key = string | number;
 
 /**
  * An instruction that tells `decodeValue()` where to restore binary data. The steps form a depth-first walk
- * through the value. `key` names a property of the current object at `depth`.
+ * through the value. `depth` selects one of the objects that the walk has entered, and `key` names a property
+ * of that object.
  * - With an `index`, the step sets the property to the attachment with that index.
  * - Without an `index`, the step descends into the property.
  */

@@ -794,7 +794,7 @@ describe("members", () => {
     expect(left).toEqual([]);
   });
 
-  test("when a node with many members dies, the `leave` events for clients are spread over several turns of the event loop", async () => {
+  test("when a node with many channel members dies, the `leave` events are sent over several turns of the event loop", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const { channels } = a.cluster.serving;

@@ -152,7 +152,7 @@ describe("SDK clients in channels", () => {
     expect(await members).toBe("resolved");
   });
 
-  test("a node caches the channel actions that authorize has allowed, and calls authorize for all others", async () => {
+  test("a node caches the grants of `authorize()`, but not its refusals", async () => {
     const ann = await sdk(a, "user=ann");
     accesses.length = 0;
     decide = ({ name }) => name === "open";

@@ -245,7 +245,7 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("clients of several leaving nodes all arrive at nodes that stay", async () => {
+  test("when several nodes leave, all their clients reconnect to the remaining nodes", async () => {
     const sim = new SimCluster(70);
     const crowd = new Crowd(sim);
     const nodes: SimClusterNode[] = [];

@@ -13,7 +13,7 @@ const replies = Array.from({ length: 100 }, (_, number) => {
   void node.cluster.reply("alice", sdk, Promise.resolve(reply));
   return new WeakRef(reply);
 });
-// A WeakRef keeps its target until the end of the turn.
+// A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);
 gc();
 console.log(`${replies.filter((reply) => reply.deref() !== undefined).length} replies`);

@@ -295,8 +295,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "await this.#checkPublishing(message.channel);",
     instead: "",
     testFile: "test/channel/clients.test.ts",
-    testName:
-      "a node caches the channel actions that authorize has allowed, and calls authorize for all others",
+    testName: "a node caches the grants of `authorize()`, but not its refusals",
   },
   {
     harm: "a client that was removed from a channel goes on publishing there",

@@ -131,7 +131,7 @@ describe.each(PLACES)("a stream to a client %s", (_, nodes) => {
     await world.expectNothingLeft();
   });
 
-  test("a stream ends with the outcome `timeout` when the client's credits raise the byte count but never the chunk count", async () => {
+  test("a stream times out if the client keeps granting credit for bytes but never for chunks", async () => {
     const world = await StreamWorld.of(nodes);
     const sdk = world.b.connectSdk("sdk");
     await world.ready();

@@ -1,6 +1,6 @@
 /**
  * RabbitMQ through AMQP 0-9-1. All clusters share one exchange. Each connection has a queue of its own, which
- * receives the messages on the channels of this node. The broker deletes the queue when the connection ends.
+ * is bound to this node's routing keys. The broker deletes the queue when the connection ends.
  * Every connection declares the exchange and the queue again, in case the broker has lost them.
  *
  * Publisher confirms are off, because the link layer retransmits lost packets. A message counts as sent when

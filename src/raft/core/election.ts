@@ -66,14 +66,12 @@ export function handleVoteRequest(raft: Raft, message: VoteMessage): StepResult 
 }
 
 /**
- * Answers a candidate. If this member refuses and cannot become leader itself, its answer includes its commit
- * index. From this index, the candidate learns which configuration changes in its own log are committed, and
- * puts them into force.
+ * Answers a vote request. A member that may not run for leader, such as a removed one, includes its commit
+ * index when it refuses. The candidate then applies the configuration changes up to that index.
  *
- * Without the commit index, a cluster could be stuck. Example: a leader was removed, but a candidate does not
- * know yet that the removal is committed. So the candidate needs the removed leader's vote. The removed
- * leader refuses, because the candidate's log lacks the leader's last entries. (In the thesis, 4.2.2, the
- * removed leader steps down.)
+ * This prevents a deadlock after a leader is removed and steps down (thesis, 4.2.2). A candidate that has not
+ * seen the removal committed still needs the old leader's vote. The old leader refuses because its own log is
+ * longer, and may not run itself. So nobody would be elected.
  */
 export function refuseOrGrant(
   raft: Raft,

@@ -124,8 +124,8 @@ export function judgeMember(scene: MemberScene): Verdict {
     id === nodeId ? own : id === undefined ? undefined : peers.get(id);
   const everybody = new Map([...peers, [nodeId, own] as const]);
   const here = new Map([...everybody.values()].map((identity) => [identity.raftId, identity]));
-  // A voter has lost its log if its node is back with a new raftId. Skips a node that has already rejoined
-  // under a raftId that this node does not know, because this node's configuration may be stale.
+  // A voter has lost its log if it reconnects with a new raftId. The exception is a peer that is already a
+  // member under a raftId missing from the local configuration, which may be stale.
   const lost = named.filter(({ raftId, nodeId: id }) => {
     const identity = present(id);
     return identity !== undefined && !here.has(raftId) &&

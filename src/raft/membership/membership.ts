@@ -308,8 +308,8 @@ export class Membership implements MemberHolder {
     // The `retire` frame may come from a deposed leader. The frame is outdated if this node has applied at
     // least as many entries as the sender and is still a member.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
-    // A removed node may rejoin only after a restart. A process that has never seen a leader probably started
-    // after the removal, so it may rejoin at once.
+    // A removed node must restart before it rejoins. If this process has never seen a leader, the node has
+    // probably restarted since its removal, so it need not restart again.
     this.#removed ||= this.#hadLeader && !again;
     this.#startOver(whyRetired(own, frame, this.#hadLeader));
   }

@@ -1,6 +1,6 @@
 /**
- * The class that a witness process runs in place of `RaftNode`. The process stores the state of the third
- * voter of a two-node cluster (shared_witness.ts). The process itself is not a Raft member.
+ * A witness process runs this class instead of `RaftNode`. A two-node cluster has a virtual third voter,
+ * which the two nodes operate (shared_witness.ts). The witness process only stores that voter's state.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";

@@ -22,8 +22,8 @@ export class RequestError extends Error {
 }
 
 /**
- * Returns the `Fate` of a `RequestError`. Returns undefined for any other error, which indicates an invalid
- * response from the node.
+ * Returns whether a failed request may have taken effect. Returns undefined if `thrown` is not a
+ * `RequestError`: in that case, the node's response was invalid.
  */
 export function fateOfRequest(thrown: unknown): Fate | undefined {
   return thrown instanceof RequestError ? thrown.fate : undefined;

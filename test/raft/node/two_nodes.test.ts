@@ -35,7 +35,7 @@ async function elect(sim: SimRaft): Promise<SimRaftNode> {
 
 describe("two nodes", () => {
   test(
-    "if one of two nodes is slow, the faster node ends up as leader after at least 90% of the elections",
+    "if one of two nodes is slow, at least 90% of the elections end with the faster node as leader",
     async () => {
       let elected = 0, leads = 0;
       const elections = scale(5, 50);
