@@ -126,7 +126,8 @@ class StandardSocket implements Socket {
       return false;
     }
     if (this.#events?.drain === undefined) return true;
-    this.#lastBufferedBytes = this.#ws.bufferedAmount;
+    // The buffer may have drained since the last poll. The next poll must still see that decrease.
+    this.#lastBufferedBytes = Math.max(this.#lastBufferedBytes, this.#ws.bufferedAmount);
     if (this.#lastBufferedBytes > 0 && this.#drainTimer === undefined) this.#pollDrain();
     return true;
   }

@@ -161,6 +161,19 @@ describe("wrapWebSocket", () => {
     expect(polls).toBeLessThan(16 + 1_000 / 8 + 8);
   });
 
+  test("a wrapped WebSocket reports that its buffer has drained, even if a message is sent before the next poll", async () => {
+    const { clock, ws, lines, socket } = wrapped();
+    socket.send(new Uint8Array(100));
+    await clock.advance(1_000);
+    ws.bufferedAmount = 0;
+    // The kernel takes the next message at once.
+    ws.send = () => {};
+    socket.send("pong");
+    await clock.advance(8);
+    expect(lines).toEqual([expect.stringContaining("drain")]);
+    expect(clock.timers).toBe(0);
+  });
+
   test("a wrapped WebSocket is closed exactly once when a handler fails", async () => {
     const failing = [
       () => {
