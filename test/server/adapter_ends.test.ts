@@ -2,13 +2,14 @@
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { encodePong } from "../../src/client_protocol.ts";
+import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import { Pace } from "../../src/server/sockets/pace.ts";
 import { type RawSocket, ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { NO_EVENTS } from "../../src/server/upgrade.ts";
-import { AdapterFixture, closeOf, fasterClock, Served } from "./adapter_fixture.ts";
+import { AdapterFixture, ADAPTERS, closeOf, fasterClock, Served } from "./adapter_fixture.ts";
 import { OPCODE, RawClient } from "./raw_client.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
@@ -29,7 +30,13 @@ beforeAll(async () => {
 });
 afterAll(() => fixture.listener.close());
 
-describe("sockets", () => {
+describe.each([...ADAPTERS])("sockets with %s", (adapter) => {
+  let fixture: AdapterFixture;
+  beforeAll(async () => {
+    fixture = await AdapterFixture.start(500, systemClock, {}, adapter);
+  });
+  afterAll(() => fixture.listener.close());
+
   test("a socket reports the client's close code and reason exactly once", async () => {
     const { client, served } = await fixture.standard("/plain");
     const closed = closeOf(client);
@@ -135,7 +142,7 @@ describe("sockets", () => {
   });
 
   test("a socket is terminated if the client does not answer the close frame within 5 s", async () => {
-    const faster = await AdapterFixture.start(30_000, fasterClock(50));
+    const faster = await AdapterFixture.start(30_000, fasterClock(50), {}, adapter);
     const { client, served } = await faster.raw("/plain");
     served.socket.close(4008, "");
     await until("the client's connection has ended", () => client.ended);
@@ -145,7 +152,7 @@ describe("sockets", () => {
 
   test("a socket stays open while its client reads a long message, although the server's pings are queued behind that message", async () => {
     const clock = new SimClock();
-    const pinging = await AdapterFixture.start(1_000, clock);
+    const pinging = await AdapterFixture.start(1_000, clock, {}, adapter);
     const { client, served } = await pinging.raw("/plain");
     client.pause();
     served.onDrain = () => client.pause();
@@ -166,7 +173,7 @@ describe("sockets", () => {
 
   test("a socket is terminated if the client sends nothing for 25 s and does not answer a ping", async () => {
     const clock = new SimClock();
-    const pinging = await AdapterFixture.start(undefined, clock);
+    const pinging = await AdapterFixture.start(undefined, clock, {}, adapter);
     const { client, served } = await pinging.raw("/plain");
     const alive = await pinging.standard("/plain");
     for (let second = 0; second < 22; second++) {

@@ -1,6 +1,8 @@
-import type { Listener, OpenSocket, RemoteAddress } from "../../src/server/contract.ts";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import type { Listener, ListenOptions, OpenSocket, RemoteAddress } from "../../src/server/contract.ts";
 import type { ServerLimits } from "../../src/server/limits.ts";
-import { listen } from "../../src/server/listen.ts";
+import { clientSettings, listen } from "../../src/server/listen.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
@@ -69,6 +71,31 @@ export const UNSENDABLE: Readonly<Record<string, () => unknown>> = {
   },
 };
 
+/** On Bun, `listen()` and `attach()` use different adapters. */
+export const ADAPTERS = ["listen()", "attach()"] as const;
+type Adapter = (typeof ADAPTERS)[number];
+
+/** Serves `options.fetch` with the handlers that `attach()` adds to a `node:http` server. */
+async function listenLikeAttach(options: ListenOptions): Promise<Listener> {
+  const { handlersOn } = await import("../../src/server/sockets/node.ts");
+  const { fetch, refuse } = options;
+  const settings = { ...clientSettings(options, options), fetch, refuse, usesTls: false, loopbackOnly: true };
+  const handlers = await handlersOn(settings);
+  const server = createServer(handlers.request).on("upgrade", handlers.upgrade);
+  const hostname = "127.0.0.1";
+  await new Promise<void>((resolve) => server.listen(0, hostname, resolve));
+  const { port } = server.address() as AddressInfo;
+  return {
+    hostname,
+    port,
+    url: `http://${hostname}:${port}`,
+    async close() {
+      await handlers.closeSockets();
+      server.close().closeAllConnections();
+    },
+  };
+}
+
 /**
  * The server for the adapter tests. Each test case has its own URL path. Records the latest socket and the
  * latest remote address.
@@ -88,8 +115,9 @@ export class AdapterFixture {
     heartbeatTimeoutMs: number | undefined = undefined,
     clock: Clock = systemClock,
     limits: ServerLimits = {},
+    adapter: Adapter = "listen()",
   ): Promise<AdapterFixture> {
-    const listener = await listen({
+    const listener = await (adapter === "listen()" ? listen : listenLikeAttach)({
       port: 0,
       clock,
       logger: silentLogger,

@@ -1,9 +1,17 @@
 /** Tests requests, upgrades and messages with the current runtime's adapter. */
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { listen } from "../../src/server/listen.ts";
-import { AdapterFixture, closeOf, fasterClock, MESSAGE_BYTES_MAX, UNSENDABLE } from "./adapter_fixture.ts";
+import {
+  AdapterFixture,
+  ADAPTERS,
+  closeOf,
+  fasterClock,
+  MESSAGE_BYTES_MAX,
+  UNSENDABLE,
+} from "./adapter_fixture.ts";
 import { OPCODE, RawClient } from "./raw_client.ts";
 import { until } from "../support/until.ts";
 
@@ -203,7 +211,13 @@ describe("requests", () => {
   });
 });
 
-describe("upgrades", () => {
+describe.each([...ADAPTERS])("upgrades with %s", (adapter) => {
+  let fixture: AdapterFixture;
+  beforeAll(async () => {
+    fixture = await AdapterFixture.start(undefined, systemClock, {}, adapter);
+  });
+  afterAll(() => fixture.listener.close());
+
   test("a handler can refuse an upgrade with a normal HTTP response", async () => {
     const client = await RawClient.connect(fixture.listener.port, "/refused");
     await until("the refusal is there", () => client.body.includes("not you"));
@@ -271,7 +285,13 @@ describe("upgrades", () => {
   );
 });
 
-describe("messages", () => {
+describe.each([...ADAPTERS])("messages with %s", (adapter) => {
+  let fixture: AdapterFixture;
+  beforeAll(async () => {
+    fixture = await AdapterFixture.start(undefined, systemClock, {}, adapter);
+  });
+  afterAll(() => fixture.listener.close());
+
   test("text, binary and empty messages arrive unchanged", async () => {
     const { client, served, received } = await fixture.standard("/echo");
     client.send("grüße 🚢");
@@ -375,7 +395,13 @@ describe("messages", () => {
   });
 });
 
-describe("backpressure", () => {
+describe.each([...ADAPTERS])("backpressure with %s", (adapter) => {
+  let fixture: AdapterFixture;
+  beforeAll(async () => {
+    fixture = await AdapterFixture.start(undefined, systemClock, {}, adapter);
+  });
+  afterAll(() => fixture.listener.close());
+
   test(
     "the server buffers all messages for a client that does not read, and calls drain once the buffer is flushed",
     async () => {
