@@ -80,7 +80,10 @@ function adopt(
     resume: () => webSocket.resume?.(),
   };
   const server: ServerSocket = sockets.adopt(raw, wanted);
-  const heard = (): void => server.heard();
+  const heard = (): void => {
+    server.arrived(1, 0);
+    server.heard();
+  };
   webSocket.on?.("ping", heard);
   webSocket.on?.("pong", heard);
   server.start();
