@@ -18,7 +18,7 @@ export interface ServerLimits {
    *
    * On Bun, the default is at most half of the memory divided by the maximum message size. This cap bounds
    * the memory for partly received messages, because `unfinishedBytes` has no effect on Bun. The cap does not
-   * apply if you use `attach()`, or call `Bun.serve` yourself.
+   * apply if you call `Bun.serve` yourself.
    */
   readonly connections?: number | false | undefined;
   /** The maximum number of connected clients per address. Further clients get status 429. Default 1,000. */

@@ -4,14 +4,13 @@
  * and refuses bodies above 128 MB.
  */
 import { sleep } from "../../lib/clock.ts";
-import { memoryBytes } from "../../lib/memory.ts";
 import { readCertificate } from "../../lib/tls_node.ts";
 import type { AdapterServer, ListenSettings } from "../contract.ts";
 import { type BunSocketHandlers, bunSockets, type BunUpgrader, upgradeRequest } from "./bun_sockets.ts";
 import { acceptWithRoom, type StoppableServer } from "./bun_accept.ts";
 import { errorResponse } from "../errors.ts";
 import { type ServerTls, serverTls, watchCertificate } from "./certificate.ts";
-import { ConnectionLimiter } from "./connection_limiter.ts";
+import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom } from "./descriptors.ts";
 import { closingResponse, exchange, failureResponse, notAHandshake } from "./exchange.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
@@ -184,12 +183,4 @@ function refusalOf({ refuse }: ListenSettings, { headers }: Request, path = ""):
  */
 function withHost({ url, method, headers, body, signal }: Request): Request {
   return new Request(`http://localhost${url}`, { method, headers, body, signal });
-}
-
-/**
- * Returns how many clients can each send a message of the maximum size before half of the memory is full.
- * Assumes this worst case because Bun does not report the size of partly received messages.
- */
-function connectionsInMemory({ messageBytesMax }: ListenSettings): number {
-  return Math.floor(memoryBytes() / 2 / messageBytesMax);
 }

@@ -1,4 +1,5 @@
 import { ipNumber } from "../../lib/ip_address.ts";
+import { memoryBytes } from "../../lib/memory.ts";
 import { RateLimit, RateLimits } from "../../link/rate_limit.ts";
 import type { ClientSettings, RemoteAddress } from "../contract.ts";
 import { errorResponse } from "../errors.ts";
@@ -78,6 +79,14 @@ export class ConnectionLimiter {
     const message = `cannot connect: the server has reached limits.${limit} (${value})`;
     return errorResponse(status, "too-many-connections", message, { "retry-after": RETRY_AFTER });
   }
+}
+
+/**
+ * Returns how many clients can each send a message of the maximum size before half of the memory is full.
+ * Assumes this worst case because Bun does not report the size of partly received messages.
+ */
+export function connectionsInMemory({ messageBytesMax }: ClientSettings): number {
+  return Math.floor(memoryBytes() / 2 / messageBytesMax);
 }
 
 /**

@@ -21,7 +21,7 @@ import { errorBody } from "../errors.ts";
 import { serverTls, watchCertificate } from "./certificate.ts";
 import { exchange, notAHandshake, type TcpEnd, type WantedUpgrade } from "./exchange.ts";
 import { Corks } from "./corks.ts";
-import { ConnectionLimiter } from "./connection_limiter.ts";
+import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
@@ -65,7 +65,8 @@ export interface NodeHandlers {
 
 export async function handlersOn(settings: ExchangeSettings, room: Room = findRoom()): Promise<NodeHandlers> {
   const { getRequestListener, WebSocketServer } = await loadNodeServer();
-  const { connections = Infinity, unfinishedBytes } = settings.limits;
+  const connectionsDefault = USES_TCP_SOCKET ? Infinity : connectionsInMemory(settings);
+  const { connections = connectionsDefault, unfinishedBytes } = settings.limits;
   const limiter = new ConnectionLimiter(settings, Math.min(connections, room.clients));
   const sockets = new OpenSockets(settings, limiter);
   const corks = new Corks((end) => process.nextTick(end));
