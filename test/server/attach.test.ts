@@ -1,11 +1,14 @@
 /** Tests attaching a node to the application's own HTTP server, on each runtime. */
 import { createServer, type IncomingMessage } from "node:http";
 import net, { type AddressInfo } from "node:net";
+import process from "node:process";
 import type { Duplex } from "node:stream";
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { WebSocketServer } from "ws";
 import { connect } from "../../src/client/connect.ts";
 import { encodeMessage } from "../../src/client_protocol.ts";
 import { Hono } from "../../src/lib/hono.ts";
+import type { Socket } from "../../src/lib/socket.ts";
 import type { SocketEvent } from "../../src/lib/standard_socket.ts";
 import { acceptor } from "../../src/server/acceptor.ts";
 import { attach, type AttachOptions } from "../../src/server/attach.ts";
@@ -13,7 +16,8 @@ import type { ServerBindings } from "../../src/server/contract.ts";
 import { listen } from "../../src/server/listen.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
 import { bunSockets } from "../../src/server/sockets/bun_sockets.ts";
-import { FakeCluster } from "../support/fake_cluster.ts";
+import { NO_EVENTS } from "../../src/server/upgrade.ts";
+import { ACCEPTS_ALL, FakeCluster } from "../support/fake_cluster.ts";
 import { until } from "../support/until.ts";
 import { fasterClock } from "./adapter_fixture.ts";
 import { type OwnServer, serveApp, serveSockets } from "./own_server.ts";
@@ -58,8 +62,8 @@ async function attached(more: AttachOptions = {}): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-async function rawClient(port: number): Promise<RawClient> {
-  const client = await RawClient.connect(port, "/ws");
+async function rawClient(port: number, path = "/ws"): Promise<RawClient> {
+  const client = await RawClient.connect(port, path);
   ends.push(() => client.destroy());
   await until("the socket is open", () => client.status === 101);
   return client;
@@ -102,6 +106,23 @@ describe("a server of node:http", () => {
       client.send(OPCODE[kind], "hello");
       return sink?.isPaused === true;
     });
+  });
+
+  test("attach() limits the number of clients by the memory, but only on Bun and only by default", async () => {
+    const { constrainedMemory } = process;
+    ends.push(() => process.constrainedMemory = constrainedMemory);
+    // Half of this memory holds one message of the maximum size.
+    process.constrainedMemory = () => 3 * 1_048_576;
+    const statuses: number[] = [];
+    for (const connections of [undefined, 2, false] as const) {
+      const port = await attached({ authenticate: () => ({}), limits: { connections } });
+      await rawClient(port);
+      const second = await RawClient.connect(port, "/ws");
+      ends.push(() => second.destroy());
+      await until("the server has answered", () => second.head !== "");
+      statuses.push(second.status);
+    }
+    expect(statuses).toEqual(["Bun" in globalThis ? 503 : 101, 101, 101]);
   });
 
   test("attach() handles upgrades on the cluster's paths and leaves all other upgrades to the application", async () => {
@@ -217,6 +238,51 @@ test("the cluster takes over sockets that the application has upgraded itself", 
   ends.push(() => server.close());
   await expectEcho(server, "/anywhere");
 });
+
+test.each(["text", "ping", "pong"] as const)(
+  "acceptor() stops reading from a socket of the ws package that exceeds messagesPerSecond with %s frames",
+  async (kind) => {
+    const accept = acceptor(cluster, { limits: { messagesPerSecond: 1 } });
+    const server = new WebSocketServer({ port: 0, host: "127.0.0.1" });
+    ends.push(() => server.close());
+    server.on("connection", (socket, request) => accept(socket, request, { connectionId: "alice" }));
+    await new Promise((resolve) => server.on("listening", resolve));
+    const client = await rawClient((server.address() as AddressInfo).port);
+    const sink = cluster.connections.get("alice")?.sink;
+    ends.push(() => sink?.terminate?.());
+    await until("the server has stopped reading", () => {
+      client.send(OPCODE[kind], "hello");
+      return sink?.isPaused === true;
+    });
+  },
+);
+
+test.each(["attach()", "flotillaRoutes()"])(
+  "a node's socket that %s has accepted no longer needs a packet's buffer once bufferedBytes is 0",
+  async (entry) => {
+    const accepted = Promise.withResolvers<Socket>();
+    cluster.acceptor = { ...ACCEPTS_ALL, accept: (socket) => (accepted.resolve(socket), NO_EVENTS) };
+    const server = entry === "attach()"
+      ? { port: await attached(), close() {} }
+      : await serveApp(flotillaRoutes(cluster), cluster, {}, { attach, bunSockets });
+    ends.push(() => server.close());
+    const peer = await rawClient(server.port, ACCEPTS_ALL.channelName);
+    const socket = await accepted.promise;
+    peer.pause();
+    const total = 200;
+    const unwritten: Uint8Array[] = [];
+    for (let index = 0; index < total; index++) {
+      const packet = new Uint8Array(66_000).fill(index);
+      socket.send(packet);
+      unwritten.push(packet);
+      if (index % 3 === 0) await new Promise((resolve) => setTimeout(resolve, 0));
+      if (socket.bufferedBytes === 0) unwritten.splice(0).forEach((written) => written.fill(255));
+    }
+    peer.resume();
+    await until("all packets have arrived", () => peer.frames.length === total);
+    expect(peer.frames.findIndex(({ payload }, index) => payload.at(-1) !== index)).toBe(-1);
+  },
+);
 
 test("getConnInfo of Hono works in an app that listen() serves", async () => {
   const { getConnInfo } = "Bun" in globalThis
