@@ -141,10 +141,18 @@ const PROTECTIONS: readonly Guard[] = [
       "a client has to wait if it sends faster than limits.messagesPerSecond, and other clients do not",
   },
   {
+    harm: "one client blocks a node for seconds with messages that are slow to handle",
+    file: "src/server/sockets/pace.ts",
+    guard: "Math.min(now, this.#lateAt)",
+    instead: "Math.min(now, Infinity)",
+    testFile: "test/server/limits.test.ts",
+    testName: "a client has to wait if its messages block the event loop, and other clients do not",
+  },
+  {
     harm: "many busy clients delay other nodes and health checks",
     file: "src/server/sockets/pace.ts",
-    guard: "const isLate = this.clock.now() > due + LATE_MS;",
-    instead: "const isLate = this.clock.now() === Infinity + due;",
+    guard: "const isLate = this.#clock.now() > this.#lateAt;",
+    instead: "const isLate = this.#clock.now() === Infinity;",
     testFile: "test/server/limits.test.ts",
     testName:
       "the client message rate limit is lowered while the event loop is overloaded, and recovers soon afterwards",

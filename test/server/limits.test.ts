@@ -6,7 +6,7 @@ import type { Listener, RemoteAddress } from "../../src/server/contract.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
-import { Pace } from "../../src/server/sockets/pace.ts";
+import { Allowance, Pace } from "../../src/server/sockets/pace.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
@@ -226,6 +226,18 @@ describe("limits", () => {
     expect([passing(50), passing(500), passing(500)]).toEqual([10, 5, 2.5]);
     const recovery = Array.from({ length: 8 }, () => passing(50));
     expect(recovery.at(-1)).toBe(10);
+  });
+
+  test("a client has to wait if its messages block the event loop, and other clients do not", () => {
+    let now = 0;
+    // No timer fires while the event loop is blocked.
+    const clock = { now: () => now, wallTime: () => now, timer: (): Timer => ({ cancel() {} }) };
+    const pace = new Pace(clock, resolveLimits());
+    const flooding = new Allowance(pace);
+    // The server needs 200 ms for 1,000 messages, so the client stays below 10,000 messages per second.
+    while (now < 10_000 && flooding.use(1_000, 65_536) === 0) now += 200;
+    expect(now).toBeLessThan(1_000);
+    expect(new Allowance(pace).use(1, 100)).toBe(0);
   });
 
   test("before a node shuts down, it handles the messages that its clients have sent", async () => {

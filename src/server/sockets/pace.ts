@@ -21,14 +21,16 @@ const SHARE_MIN = 0.01;
  * health checks and messages from other nodes are not delayed. Low-traffic clients are unaffected.
  */
 export class Pace {
-  readonly clock: Clock;
+  readonly #clock: Clock;
   readonly #limits: ResolvedLimits;
   #share = 1;
   #test: Timer | undefined;
+  /** The time after which `#test` counts as late, in `Clock.now()` milliseconds. */
+  #lateAt = 0;
   #isBusy = false;
 
   constructor(clock: Clock, limits: ResolvedLimits) {
-    this.clock = clock;
+    this.#clock = clock;
     this.#limits = limits;
   }
 
@@ -38,6 +40,16 @@ export class Pace {
 
   get bytesPerMs(): number {
     return this.#limits.bytesPerSecond * this.#share / 1_000;
+  }
+
+  /**
+   * The time up to which clients have earned allowance. This time stands still while the event loop is
+   * blocked. Otherwise, a client whose messages are slow to handle would never be paused, and the runtime
+   * would read megabytes of its messages in one turn.
+   */
+  get now(): number {
+    const now = this.#clock.now();
+    return this.#test === undefined ? now : Math.min(now, this.#lateAt);
   }
 
   /**
@@ -55,9 +67,9 @@ export class Pace {
   }
 
   #testLater(): void {
-    const due = this.clock.now() + TEST_MS;
-    this.#test = this.clock.timer(TEST_MS, () => {
-      const isLate = this.clock.now() > due + LATE_MS;
+    this.#lateAt = this.#clock.now() + TEST_MS + LATE_MS;
+    this.#test = this.#clock.timer(TEST_MS, () => {
+      const isLate = this.#clock.now() > this.#lateAt;
       this.#share = isLate ? Math.max(this.#share / 2, SHARE_MIN) : Math.min(this.#share * 1.2, 1);
       this.#test = undefined;
       if (this.#isBusy || this.#share < 1) this.#testLater();
@@ -89,8 +101,7 @@ export class Allowance {
   }
 
   #refill(): number {
-    const { clock, messagesPerMs, bytesPerMs } = this.#pace;
-    const now = clock.now();
+    const { now, messagesPerMs, bytesPerMs } = this.#pace;
     this.#messages = refilled(this.#messages, now - this.#at, messagesPerMs);
     this.#bytes = refilled(this.#bytes, now - this.#at, bytesPerMs);
     this.#at = now;
