@@ -116,6 +116,8 @@ export const CANCEL_REASON_BYTES_MAX = 1_024;
  * limit as a URL.
  */
 const RENEWAL_BYTES_MAX = 16_384;
+/** The maximum size of a client's `reply` that contains an error, in bytes. */
+const ERROR_REPLY_BYTES_MAX = 4_096;
 /** If a message exceeds this many bytes, a `long` frame announces it first. */
 export const LONG_BYTES = 262_144;
 /** The length of `Request.sender` in bytes. */
@@ -577,9 +579,22 @@ export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
 
 /** Returns the parameters in a `renewal` message. @throws FlotillaError `malformed` */
 export function decodeRenewal(frame: Bytes): Record<string, string> {
+  if (frame.byteLength > RENEWAL_BYTES_MAX) throw malformed("its credentials are too long");
   return Object.fromEntries(
     Object.entries(jsonIn(frame, 1)).map(([name, value]) => [name, text(name, value)]),
   );
+}
+
+/**
+ * Throws `malformed` if `frame` is a reply with an oversized error. Errors are JSON, and parsing megabytes of
+ * nested arrays would block the node.
+ *
+ * `decodeFromClient` must not make this check, because it also decodes replies that a peer has encoded again.
+ * Such a reply may be longer than the original.
+ */
+export function checkErrorLength(frame: Bytes): void {
+  const isError = frame[0] === KIND.reply && frame[REPLY_HEADER_BYTES - 1] === FORMAT.error;
+  if (isError && frame.byteLength > ERROR_REPLY_BYTES_MAX) throw malformed("its error is too long");
 }
 
 /** Decodes a frame from a client. Payloads are views of `frame`. @throws FlotillaError `malformed` */

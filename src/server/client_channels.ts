@@ -5,9 +5,16 @@ import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { ClientRights, VERBS } from "./client_rights.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
+
+/**
+ * The maximum length of a request that names a channel. The longest name fits even if JSON escapes every
+ * character. Without this limit, clients could block the node with JSON that is slow to parse.
+ */
+const REQUEST_CHARACTERS_MAX = 4_096;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -247,6 +254,13 @@ export class ClientChannels {
 }
 
 function textOf(data: string | Bytes): string {
-  if (typeof data === "string") return data;
-  throw new FlotillaError("malformed", "cannot answer a channel request: its payload must be text");
+  if (typeof data !== "string") {
+    throw new FlotillaError("malformed", "cannot answer a channel request: its payload must be text");
+  }
+  if (data.length <= REQUEST_CHARACTERS_MAX) return data;
+  const rule = `its name may have at most ${CHANNEL_BYTES_MAX} bytes`;
+  throw new FlotillaError(
+    "invalid-option",
+    `cannot use a channel: ${rule}, and the request has ${data.length} characters`,
+  );
 }

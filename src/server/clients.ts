@@ -1,4 +1,5 @@
 import {
+  checkErrorLength,
   decodeFromClient,
   encodeHello,
   encodeLong,
@@ -315,6 +316,7 @@ class Client implements ConnectionSink {
     try {
       const frame = data[0] === KIND.request ? decodeFromClient(data) : undefined;
       if (frame?.kind === "request") return this.#accepts(frame.data) ? this.#request(frame) : undefined;
+      checkErrorLength(data);
       this.#cluster.serving.clientFrame(this.#connectionId, data);
     } catch (thrown) {
       this.#cluster.serving.countRejection("bad-request");

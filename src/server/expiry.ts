@@ -124,7 +124,9 @@ export class Expiry implements SocketEvents {
   async #renew(query: Readonly<Record<string, string>>): Promise<void> {
     const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
-    for (const [name, value] of Object.entries(query)) renewed.searchParams.set(name, value);
+    // Builds the query in one step. Calling `searchParams.set()` for each parameter takes quadratic time.
+    const kept = [...renewed.searchParams].filter(([name]) => !Object.hasOwn(query, name));
+    renewed.search = new URLSearchParams([...kept, ...Object.entries(query)]).toString();
     const number = ++this.#lastReceived;
     const admission = await identify?.(new Request(renewed.href, { headers }));
     if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;

@@ -78,6 +78,21 @@ describe("a client", () => {
     expect(["malformed", "other", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
+  test("a node refuses an oversized subscribe request without parsing its JSON", async () => {
+    const cluster = new FakeCluster();
+    const channels = new ClientChannels(
+      cluster.serving,
+      () => false,
+      "alice",
+      new FakeSink(cluster.clock),
+      {},
+    );
+    const subscribe = (json: string) => codeOf(channels.answer(request(TOPIC.subscribe, json)));
+    expect(await subscribe("[".repeat(10_000))).toBe("invalid-option");
+    const longestValid = JSON.stringify({ channel: "\0".repeat(255), presence: false });
+    expect(await subscribe(longestValid)).toBe("unauthorized");
+  });
+
   test("a client that joins and leaves a channel 5,000 times causes few messages between the nodes", async () => {
     const sim = new SimCluster(3);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -62,14 +62,17 @@ async function world(
 }
 
 /** Makes the credentials of the client `alice` expire in one second. Each renewal calls `authenticate`. */
-function expiryOf({ node, sink, channels }: World, authenticate: () => Identity | Promise<Identity>): Expiry {
+function expiryOf(
+  { node, sink, channels }: World,
+  authenticate: (request: Request) => Identity | Promise<Identity>,
+): Expiry {
   const { serving } = node.cluster;
   return new Expiry(NO_EVENTS, Object.assign(sink, { terminate: () => {} }), {
     identity: { connectionId: "alice" },
     expiresAt: node.clock.wallTime() + 1_000,
-    url: "ws://node.test/ws",
+    url: "ws://node.test/ws?app=1&app=2&token=first",
     headers: new Headers(),
-    identify: async () => admissionOf(await authenticate(), null, serving),
+    identify: async (request) => admissionOf(await authenticate(request), null, serving),
     renewed: (identity) => void channels.renewed(identity),
   }, serving);
 }
@@ -349,6 +352,22 @@ describe("new credentials", () => {
       expect(it.sink.closedWith?.code).toBe(1011);
     },
   );
+
+  test("a client is closed with 1002 if its new credentials are longer than a URL may be", async () => {
+    await using it = await world(() => true);
+    const queries: string[] = [];
+    const expiry = expiryOf(it, ({ url }) => {
+      queries.push(new URL(url).search);
+      return {};
+    });
+    await it.sim.clock.advance(800);
+    const token = "x".repeat(16_384 - encodeRenewal({ token: "" }).byteLength);
+    expiry.message(encodeRenewal({ token }));
+    expiry.message(encodeRenewal({ token: `${token}x` }));
+    await it.sim.clock.advance(1);
+    expect(it.sink.closedWith?.code).toBe(1002);
+    expect(queries).toEqual([`?app=1&app=2&token=${token}`]);
+  });
 
   test("a signed-in client cannot extend its session by renewing with anonymous credentials", async () => {
     await using it = await world(() => true);

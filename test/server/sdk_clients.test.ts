@@ -4,6 +4,7 @@ import {
   decodeToClient,
   encodeCredit,
   encodeMessage,
+  encodeReply,
   type RequestFrame,
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
@@ -196,6 +197,18 @@ describe("an SDK client", () => {
       expect(await replies).toEqual(["pay: done", "ship: done"]);
       expect(handled).toEqual(["pay", "ship"]);
     });
+  });
+
+  test("an SDK client is closed with 1002 when it replies with an oversized error", async () => {
+    const client = await connectSdk();
+    const long = "x".repeat(10_000);
+    client.socket.send(encodeReply(1, long));
+    client.socket.send(encodeReply(2, new FlotillaError("handler-failed", long)));
+    await until(
+      "both replies are handled",
+      () => client.closed !== undefined || cluster.clientFrames.length === 2,
+    );
+    expect([client.closed?.code, cluster.clientFrames.length]).toEqual([1002, 1]);
   });
 
   test("an SDK client is closed with 1002 when it breaks the protocol", async () => {
