@@ -56,7 +56,7 @@ export function judgeNewcomer(scene: Scene): Verdict {
   const [first, second] = strangers(formed);
   if (first !== undefined && second !== undefined) {
     return refuses(
-      `${first[0]} and ${second[0]} are in different clusters: their node lists differ: ` +
+      `${first[0]} and ${second[0]} are in different clusters: ` +
         `${listOf(...first)}; ${listOf(...second)}`,
     );
   }

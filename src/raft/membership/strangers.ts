@@ -31,7 +31,9 @@ export function* meetings(
   for (const [peerId, peer] of peers) {
     const { clusterId } = peer;
     if (clusterId === null || related(own, peer)) continue;
-    const lists = differenceOf(listOf(nodeId, own), listOf(peerId, peer));
+    const lists = hasNoList(own) && hasNoList(peer)
+      ? "neither node waits for others before it forms a cluster: set nodes or bootstrapExpect"
+      : differenceOf(listOf(nodeId, own), listOf(peerId, peer));
     const yielding = own.members === 1 && !own.hasData ? "dissolve" : "refuse";
     // If the peer knows no leader, this node stays in its own cluster. The peer's cluster may no longer
     // exist: the peer may just have started with an outdated disk.
@@ -48,6 +50,10 @@ function compareClusters(own: Identity, other: Identity): number {
   if (own.members !== other.members) return own.members - other.members;
   if (own.hasData !== other.hasData) return own.hasData ? 1 : -1;
   return (own.clusterId ?? "") < (other.clusterId ?? "") ? 1 : -1;
+}
+
+function hasNoList({ expects }: Identity): boolean {
+  return expects.kind === "list" && expects.nodeIds.length + expects.unresolved.length === 1;
 }
 
 function differenceOf(own: string, other: string): string {

@@ -133,7 +133,7 @@ describe("node lists that differ", () => {
     sim.hub.heal();
     await sim.clock.runUntil(() => sim.nodes.some(({ raft }) => raft.view().status === "off"), 20_000);
     const [refusing, serving] = a.raft.view().status === "off" ? [a, b] : [b, a];
-    expect(reasonAt(refusing)).toContain("node lists differ: ");
+    expect(reasonAt(refusing)).toContain("set nodes or bootstrapExpect");
     const nothing = { role: null, leaderId: null, term: null, commitIndex: null };
     expect(refusing.raft.view()).toMatchObject(nothing);
     const write = refusing.map.set("k", "again", { timeoutMs: 1_000 });
