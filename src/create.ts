@@ -50,21 +50,26 @@ export function createCluster(options: ClusterOptions): ServableCluster {
     clock,
     options: routerOptionsOf(resolved),
   });
+  const usesBroker = typeof resolved.transportType === "string" && !isLister(transport);
   const raft = !resolved.raft || resolved.guest
     ? undefined
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
-    : raftNode(links, transport, resolved);
+    : raftNode(links, transport, resolved, () => usesBroker && directory.joining);
   const parts = { links, directory, router, outboxes, raft, options: resolved };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
 }
 
-/** Creates the Raft part of a node. It stores its log with SQLite if there is a `dataDir`. */
+/**
+ * Creates the Raft part of a node. It stores its log with SQLite if there is a `dataDir`. While
+ * `isDiscovering` returns true, the node does not form a cluster by itself.
+ */
 export function raftNode(
   links: ClusterLinks,
   transport: ClusterTransport,
   options: ResolvedOptions,
+  isDiscovering?: () => boolean,
 ): RaftNode {
   const { nodeId, clock, random, logger, dataDir, witness } = options;
   const isRedisWitness = witness?.includes("//") === true;
@@ -84,6 +89,7 @@ export function raftNode(
     options: raftOptionsOf(options),
     openStorage,
     expected: () => expectedNodes(transport, options),
+    isDiscovering,
     witness: isRedisWitness ? () => new RedisRecords({ ...options, url: witness }) : witness,
   });
 }

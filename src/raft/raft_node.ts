@@ -57,6 +57,11 @@ export interface RaftNodeContext {
    */
   readonly expected: () => Expectation;
   /**
+   * Whether this node is still looking for running nodes. Meanwhile, it does not form a cluster by itself,
+   * because one write to that cluster would keep it from joining an existing one. Default: false.
+   */
+  readonly isDiscovering?: (() => boolean) | undefined;
+  /**
    * The witness that breaks ties in a two-node cluster. A string is the nodeId of a witness process. A
    * function opens a store, such as Redis, that holds the witness's state. Default: no witness.
    */
@@ -109,6 +114,7 @@ export class RaftNode implements LinkService, RaftPart {
       peers,
       post: this.#post,
       expected: context.expected,
+      isDiscovering: context.isDiscovering,
       host: this.#membershipHost(),
     });
     const roster = this.#roster = new Roster({

@@ -55,6 +55,8 @@ export interface MembershipContext {
   readonly post: Pick<Post, "frame">;
   /** The nodes with which this node may form a cluster. */
   readonly expected: () => Expectation;
+  /** Whether this node is still looking for running nodes. */
+  readonly isDiscovering: (() => boolean) | undefined;
   readonly host: MembershipHost;
 }
 
@@ -203,6 +205,8 @@ export class Membership implements MemberHolder {
     if (this.#yieldsToTwin() || (this.#member !== undefined && this.#yieldsToStrangers())) return;
     const scene = this.#scene();
     const verdict = "voters" in scene ? judgeMember(scene) : judgeNewcomer(scene);
+    const formsAlone = verdict.kind === "form" && verdict.members.length === 1;
+    if (formsAlone && this.#context.isDiscovering?.() === true) return;
     if (verdict.kind === "wait" && verdict.reason !== this.#reason) {
       this.#reason = verdict.reason;
       this.#context.logger[verdict.refused ? "error" : "info"]("this node has no cluster", {

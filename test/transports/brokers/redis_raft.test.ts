@@ -41,4 +41,17 @@ describe.skipIf(withoutBrokers)("three nodes over Redis", () => {
     },
     START_MS,
   );
+
+  test(
+    "a node without a list joins the running cluster even if it writes as soon as it has started",
+    async () => {
+      await using cluster = new BrokerCluster();
+      const settings = { transportType: "redis", redisConnectionString: redis.url, raft: true } as const;
+      const a = await cluster.add("a", settings);
+      expect(await a.cluster.state.set("key", "a")).toBe(1);
+      const b = await cluster.add("b", settings);
+      expect(await b.cluster.state.set("key", "b")).toBe(2);
+    },
+    START_MS,
+  );
 });
