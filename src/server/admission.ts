@@ -10,9 +10,15 @@ import type { Random } from "../lib/random.ts";
 import type { RejectionKind } from "../cluster/contract.ts";
 import type { RemoteAddress } from "./contract.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
+import { decoded } from "./sockets/plain_path.ts";
 import { withDeadline } from "./with_deadline.ts";
 
 const RANDOM_ID_BYTES = 16;
+/**
+ * The maximum number of parameters in a URL with invalid percent-encoding, such as `%ff`. Node's parser
+ * creates an error for each invalid parameter, so thousands of them would block the event loop.
+ */
+const MALFORMED_URL_PARAMETERS_MAX = 32;
 
 // --- Origins of web pages ---
 
@@ -103,6 +109,9 @@ export async function identify(
   serving: Serving,
   authenticate: RouteOptions["authenticate"],
 ): Promise<Admission> {
+  if (decoded(request.url) === undefined && request.url.split("&").length > MALFORMED_URL_PARAMETERS_MAX) {
+    return refused("bad-request", CLOSE.unauthorized, "the query must be percent-encoded UTF-8");
+  }
   const wished = new URL(request.url).searchParams.get("id");
   if (wished !== null && !isConnectionId(wished)) {
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);

@@ -1,9 +1,11 @@
 /** Tests client limits, and how the server determines a client's address. */
+import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
 import { encodeCredit, encodeMessage, SUBPROTOCOL } from "../../src/client_protocol.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import type { Listener, RemoteAddress } from "../../src/server/contract.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
+import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { Allowance, Pace } from "../../src/server/sockets/pace.ts";
@@ -12,7 +14,7 @@ import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
-import { AdapterFixture, fasterClock } from "./adapter_fixture.ts";
+import { AdapterFixture, ADAPTERS, fasterClock } from "./adapter_fixture.ts";
 import { OPCODE, RawClient } from "./raw_client.ts";
 
 const PROXY = ["127.0.0.1"];
@@ -277,6 +279,7 @@ describe("limits", () => {
       },
     });
     const client = await RawClient.connect(listener.port, "/ws", { "sec-websocket-protocol": SUBPROTOCOL });
+    await until("the socket is open", () => client.status === 101);
     const total = 2_500;
     const message = encodeMessage(new Uint8Array(16_384));
     for (let sent = 0; sent < total; sent++) {
@@ -386,3 +389,96 @@ if (!("Bun" in globalThis)) {
     honest.client.destroy();
   });
 }
+
+describe("input that is cheap to send but expensive to handle", () => {
+  const GET = "GET /http HTTP/1.1\r\nhost: a\r\n\r\n";
+
+  async function start(adapter: (typeof ADAPTERS)[number]): Promise<AdapterFixture> {
+    const fixture = await AdapterFixture.start(undefined, systemClock, { messagesPerSecond: false }, adapter);
+    ends.push(() => fixture.listener.close());
+    return fixture;
+  }
+
+  test("a connection may pipeline 50 requests again and again, but is closed if it pipelines 1,000", async () => {
+    const { listener } = await start("attach()");
+    const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});
+    ends.push(() => tcp.destroy());
+    let text = "";
+    tcp.on("data", (data: unknown) => text += String(data));
+    const answers = (): number => text.split("plain answer").length - 1;
+    for (const total of [50, 100, 150]) {
+      tcp.write(GET.repeat(50));
+      await until("all are answered", () => answers() === total);
+    }
+    tcp.write(GET.repeat(1_000));
+    await until("the connection is closed, or all are answered", () => tcp.destroyed || answers() === 1_150);
+    expect(answers()).toBeLessThan(1_150);
+  });
+
+  test("timers still fire while a client pipelines requests", async () => {
+    let [inTurn, most, total] = [0, 0, 0];
+    const listener = await listen({
+      port: 0,
+      fetch() {
+        if (inTurn === 0) systemClock.timer(0, () => inTurn = 0);
+        most = Math.max(most, ++inTurn);
+        total++;
+        return new Response("");
+      },
+    });
+    ends.push(() => listener.close());
+    const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {}).resume();
+    ends.push(() => tcp.destroy());
+    tcp.write(GET.repeat(1_000));
+    await until("the connection is closed, or all are answered", () => tcp.destroyed || total === 1_000);
+    expect(most).toBeLessThan(500);
+  });
+
+  test.each(["websocket", ""])("a request with 300 headers gets 431 (upgrade: %s)", async (upgrade) => {
+    const { listener } = await start("listen()");
+    const headers = Object.fromEntries(Array.from({ length: 300 }, (_, index) => [`h${index}`, "1"]));
+    const client = await RawClient.connect(listener.port, "/http", { ...headers, upgrade });
+    ends.push(() => client.destroy());
+    await until("it is answered", () => client.head !== "");
+    expect(client.status).toBe(431);
+  });
+
+  test("a handshake with an invalid Host header gets 400", async () => {
+    const { listener } = await start("listen()");
+    const client = await RawClient.connect(listener.port, "/plain", { host: "%ff" });
+    ends.push(() => client.destroy());
+    await until("it is answered", () => client.head !== "");
+    expect(client.status).toBe(400);
+  });
+
+  test("a client is refused if its URL has many parameters with invalid percent-encoding", async () => {
+    const { cluster, listener } = await served({});
+    await connect(listener, undefined, "/ws?zoom=100%");
+    await connect(listener, undefined, `/ws?${"%C3%A4&".repeat(100)}`);
+    const client = await connect(listener, undefined, `/ws?${"%ff&".repeat(100)}`);
+    await until(
+      "it is refused or admitted",
+      () => client.frames.length > 0 || cluster.connections.size === 3,
+    );
+    expect([client.closeFrame()?.code, cluster.connections.size]).toEqual([4001, 2]);
+  });
+
+  test.each([...ADAPTERS])(
+    "%s terminates a client that sends pings and never reads the pongs",
+    async (adapter) => {
+      const { client, served } = await (await start(adapter)).raw("/plain");
+      ends.push(() => client.destroy());
+      client.pause();
+      // The pongs must fill the kernel's buffers first.
+      const pings = new Uint8Array(131 * 150_000);
+      for (let at = 0; at < pings.length; at += 131) pings.set([0x80 | OPCODE.ping, 0x80 | 125], at);
+      client.sendRaw(pings);
+      client.send(OPCODE.text, "last");
+      await until(
+        "the socket has closed, or all pings were read",
+        () => served.closes.length + served.messages.length > 0,
+      );
+      expect(served.messages).toEqual([]);
+    },
+  );
+});

@@ -15,6 +15,7 @@ import { findRoom } from "./descriptors.ts";
 import { closingResponse, exchange, failureResponse, notAHandshake } from "./exchange.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { decoded, SEGMENTS_MAX } from "./plain_path.ts";
+import { RequestBursts } from "./request_bursts.ts";
 import { Upload } from "./upload.ts";
 
 /** How often to check whether requests are still pending while the listener closes, in milliseconds. */
@@ -57,6 +58,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
   const sockets = new OpenSockets(settings, limiter);
   const { tls } = settings;
   let certificate = tls && readCertificate(tls);
+  const bursts = new RequestBursts();
   let isClosing = false;
   const serveOn = (port: number): BunServer =>
     bun.serve(withRoutes({
@@ -66,8 +68,13 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       idleTimeout: 0,
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       async fetch(given, server) {
+        const pause = bursts.pause();
+        if (pause !== undefined) await pause;
         if (isClosing) return closingResponse();
         const request = given.url.startsWith("/") ? withHost(given) : given;
+        if (!URL.canParse(request.url)) {
+          return errorResponse(400, "bad-request", "the Host header is invalid");
+        }
         const path = sentPath(request.url, given.params);
         const refusal = refusalOf(settings, request, path);
         if (refusal !== undefined) {

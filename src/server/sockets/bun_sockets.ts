@@ -137,7 +137,7 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
       const socket = socketOf(ws);
       return socket === undefined ? own?.drain?.(ws) : socket.drained();
     },
-    ping: (ws, data) => heard(ws) ? undefined : own?.ping?.(ws, data),
+    ping: (ws, data) => heard(ws) ? socketOf(ws)?.pinged() : own?.ping?.(ws, data),
     pong: (ws, data) => heard(ws) ? undefined : own?.pong?.(ws, data),
     close(ws, code, reason) {
       const socket = socketOf(ws);

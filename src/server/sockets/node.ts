@@ -26,6 +26,7 @@ import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { pathOf } from "./plain_path.ts";
+import { RequestBursts } from "./request_bursts.ts";
 import type { RawSocket, ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { Upload } from "./upload.ts";
@@ -49,6 +50,13 @@ const HEADERS_CHECK_MS_MAX = 30_000;
  * when the server closes a connection at the moment at which they reuse it. Node's default is 5 s.
  */
 const KEEP_ALIVE_MS = 75_000;
+/**
+ * The maximum number of unanswered requests on one connection (HTTP pipelining). `node:http` starts all
+ * requests that it has read, so one megabyte of short requests would block the event loop for seconds.
+ */
+const PIPELINED_MAX = 100;
+/** The maximum number of headers in a request. On Deno, building `Headers` takes quadratic time. */
+const HEADERS_MAX = 200;
 
 /** Answers the requests and handshakes of a `node:http` server. */
 export interface NodeHandlers {
@@ -78,6 +86,9 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
   const upgraders = new Map<number, WebSocketServer>();
   const protocols = new WeakMap<IncomingMessage, string>();
   const undecided = new Set<Duplex>();
+  /** The number of unanswered requests on each connection. */
+  const unanswered = new WeakMap<TcpSocket, number>();
+  const bursts = USES_TCP_SOCKET ? undefined : new RequestBursts();
 
   /**
    * Returns the WebSocketServer with this message limit. Each WebSocketServer has a single limit, and the
@@ -103,6 +114,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     outgoing.once("finish", () => void upload?.discard());
     const path = pathOf(incoming.url ?? "");
     const end = endOf(incoming.socket);
+    await bursts?.pause();
     const answer = await exchange(settings, limiter, upload?.request ?? request, end, path);
     const response = answer.kind === "response" ? answer.response : notAHandshake();
     // Node treats a handshake without the header `Connection: upgrade` as an ordinary request, which cannot be
@@ -120,13 +132,24 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
   });
 
   return {
-    request: (incoming, outgoing) => void request(incoming, outgoing),
+    request(incoming, outgoing) {
+      const { socket } = incoming;
+      const count = (unanswered.get(socket) ?? 0) + 1;
+      unanswered.set(socket, count);
+      if (count > PIPELINED_MAX) return void socket.destroy();
+      outgoing.once("finish", () => unanswered.set(socket, (unanswered.get(socket) ?? 1) - 1));
+      if (hasTooManyHeaders(incoming)) outgoing.writeHead(431, { connection: "close" }).end();
+      else void request(incoming, outgoing);
+    },
     upgrade(incoming, stream, head) {
       stream.on("error", destroyThis);
       const tcp = stream as TcpSocket;
       const path = pathOf(incoming.url ?? "");
       const refusal = settings.refuse?.(path, incoming.headers["sec-websocket-protocol"]);
       if (refusal !== undefined) return void tcp.end(refusalText(refusal)).destroySoon();
+      if (hasTooManyHeaders(incoming)) {
+        return void answerWith(new Response(null, { status: 431 }), incoming, tcp);
+      }
       const handshake = requestOf(incoming);
       if (handshake === undefined) return void answerWith(notAHandshake(), incoming, tcp);
       undecided.add(stream);
@@ -194,6 +217,10 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
       force.cancel();
     },
   };
+}
+
+function hasTooManyHeaders({ rawHeaders }: IncomingMessage): boolean {
+  return rawHeaders.length / 2 > HEADERS_MAX;
 }
 
 function endOf({ remoteAddress, remotePort }: TcpSocket): TcpEnd {
@@ -517,6 +544,7 @@ function attach(
   if (!USES_TCP_SOCKET) {
     const count = (data: Buffer): void => socket.arrived(1, data.length);
     webSocket.on("message", count).on("ping", count).on("pong", count);
+    webSocket.on("ping", () => socket.pinged());
   } else if (wanted.isNode !== true) {
     tcp.on("data", (bytes: Uint8Array) => {
       socket.arrived(meter.read(bytes), bytes.length);

@@ -21,6 +21,8 @@ export const CLOSE_TIMEOUT_MS = 5_000;
 const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
 /** Each message that is being handled counts as its length plus this many bytes. */
 const UNHANDLED_OVERHEAD_BYTES = 256;
+/** How many pings a client may send while its send buffer is never empty. Their pongs take up to 1 MiB. */
+const BUFFERED_PONGS_MAX = 8_192;
 /** How many times each socket is checked within `heartbeatTimeoutMs`. */
 export const HEARTBEAT_CHECKS = 10;
 const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
@@ -82,6 +84,8 @@ export class ServerSocket implements Socket {
    */
   #rest: Timer | undefined;
   #unhandledBytes = 0;
+  /** The number of pings since the send buffer was last seen empty. */
+  #bufferedPongs = 0;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -227,12 +231,22 @@ export class ServerSocket implements Socket {
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
     // come too late, because the ping is queued behind the buffered data.
     if (this.#raw.bufferedBytes > 0) this.#silentChecks = 0;
+    else this.#bufferedPongs = 0;
     this.#handle((events) => events.drain?.());
   }
 
   /** Called when anything arrives from the client, such as a pong. */
   heard(): void {
     this.#silentChecks = 0;
+  }
+
+  /**
+   * Called when the runtime has answered a ping. Terminates a client that keeps pinging without reading,
+   * because Bun buffers the pongs without a limit.
+   */
+  pinged(): void {
+    this.#bufferedPongs = this.bufferedBytes === 0 ? 0 : this.#bufferedPongs + 1;
+    if (this.#bufferedPongs > BUFFERED_PONGS_MAX) this.terminate();
   }
 
   /** Called when the socket has closed. `code` is 0 or 1006 if there was no close frame. */

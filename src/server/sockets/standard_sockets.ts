@@ -85,6 +85,7 @@ function adopt(
     server.heard();
   };
   webSocket.on?.("ping", heard);
+  webSocket.on?.("ping", () => server.pinged());
   webSocket.on?.("pong", heard);
   server.start();
 }
