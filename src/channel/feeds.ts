@@ -2,8 +2,9 @@ import { encodePresence } from "../client_protocol.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Clock, Timer } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { ChannelPresence } from "./audiences.ts";
 
 /**
@@ -22,7 +23,7 @@ interface Position {
  */
 interface Feed {
   readonly watchers: Map<ConnectionSink, Watcher>;
-  /** The watchers that are not in `#behind`. They are sent each new event in a microtask. */
+  /** The watchers that have been sent all events. The other watchers are waiting in a `#fanOut` job. */
   readonly upToDate: Set<Watcher>;
   readonly stop: Unsubscribe;
   end: Position;
@@ -40,20 +41,13 @@ interface Watcher {
  * could block this node until its peers declare it down too.
  */
 export class Feeds {
-  readonly #clock: Clock;
+  readonly #jobs: PacedJobs;
   readonly #send: (outbox: Outbox, frame: Bytes) => void;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
-  /**
-   * The watchers with unsent events, longest waiting first. They are served in a later turn of the event
-   * loop.
-   */
-  readonly #behind = new Set<Watcher>();
-  #framesInTurn = 0;
-  #nextTurn: Timer | undefined;
 
   constructor(clock: Clock, send: (outbox: Outbox, frame: Bytes) => void) {
-    this.#clock = clock;
+    this.#jobs = new PacedJobs(clock, TURN_FRAMES);
     this.#send = send;
   }
 
@@ -79,7 +73,6 @@ export class Feeds {
     const { feed } = watcher;
     feed.watchers.delete(sink);
     feed.upToDate.delete(watcher);
-    this.#behind.delete(watcher);
     if (feed.watchers.size > 0) return;
     feed.stop();
     this.#feeds.delete(name);
@@ -92,46 +85,41 @@ export class Feeds {
   }
 
   stop(): void {
-    for (const { stop } of this.#feeds.values()) stop();
-    this.#nextTurn?.cancel();
+    for (const { stop, watchers } of this.#feeds.values()) {
+      stop();
+      watchers.clear();
+    }
   }
 
   #append(feed: Feed, frame: Bytes): void {
     const next = {};
     feed.end.event = { frame, next };
     feed.end = next;
+    if (feed.upToDate.size === 0) return;
+    const job = this.#fanOut(feed, [...feed.upToDate]);
+    feed.upToDate.clear();
     // Sends in a microtask, after the current membership change has finished. Sending can evict a slow
     // client, which would start another membership change.
-    queueMicrotask(() => this.#fanOut(feed));
+    queueMicrotask(() => this.#jobs.run(job));
   }
 
-  #fanOut(feed: Feed): void {
-    for (const watcher of feed.upToDate) {
-      if (this.#framesInTurn < TURN_FRAMES) this.#catchUp(watcher);
-      else {
-        feed.upToDate.delete(watcher);
-        this.#behind.add(watcher);
-      }
+  *#fanOut(feed: Feed, watchers: readonly Watcher[]): Job {
+    for (const watcher of watchers) {
+      const isRemoved = feed.watchers.get(watcher.outbox.sink) !== watcher;
+      if (isRemoved) continue;
+      feed.upToDate.add(watcher);
+      yield this.#catchUp(watcher);
     }
   }
 
-  #catchUp(watcher: Watcher): void {
-    if (this.#behind.delete(watcher)) watcher.feed.upToDate.add(watcher);
-    while (watcher.position.event !== undefined) {
+  /** Sends a watcher its pending events, and returns their number. */
+  #catchUp(watcher: Watcher): number {
+    let frames = 0;
+    for (; watcher.position.event !== undefined; frames++) {
       const { frame, next } = watcher.position.event;
       watcher.position = next;
-      this.#framesInTurn++;
-      this.#nextTurn ??= this.#clock.timer(0, () => this.#beginTurn());
       this.#send(watcher.outbox, frame);
     }
-  }
-
-  #beginTurn(): void {
-    this.#nextTurn = undefined;
-    this.#framesInTurn = 0;
-    for (const watcher of this.#behind) {
-      if (this.#framesInTurn >= TURN_FRAMES) return;
-      this.#catchUp(watcher);
-    }
+    return frames;
   }
 }

@@ -1,6 +1,7 @@
 import type { ConnectionSink } from "../connection/sink.ts";
-import { type Clock, sleep } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
 import { hasCode } from "../lib/errors.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
@@ -32,18 +33,13 @@ interface Page {
  */
 export class MemberLists {
   readonly #nodeId: string;
-  readonly #clock: Clock;
+  readonly #encodings: PacedJobs;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #requests: ChannelRequests;
   readonly #feeds: Feeds;
   /** For each channel, the query in flight for its member list, and the next query if one is queued. */
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
-  /**
-   * Resolves when the next member list may be encoded. Its value is the number of characters encoded since
-   * the node last yielded to the event loop.
-   */
-  #encoding = Promise.resolve(0);
   /** The tail of each channel's queue of member lists to encode as JSON. */
   readonly #lastTexts = new Map<string, Promise<string>>();
 
@@ -54,7 +50,7 @@ export class MemberLists {
     feeds: Feeds,
   ) {
     this.#nodeId = links.nodeId;
-    this.#clock = clock;
+    this.#encodings = new PacedJobs(clock, TURN_CHARACTERS);
     this.#joined = joined;
     this.#audiences = audiences;
     this.#requests = requests;
@@ -107,20 +103,20 @@ export class MemberLists {
     }
   }
 
-  /**
-   * Adds `encode` to a queue that all channels share. The queue yields to the event loop each time it has
-   * encoded at least `TURN_CHARACTERS` characters.
-   */
+  /** Adds `encode` to the encoding queue, and resolves with its result. */
   #paced(encode: () => string): Promise<string> {
-    const earlier = this.#encoding;
-    const text = earlier.then(encode);
-    this.#encoding = text.then(async ({ length }) => {
-      const characters = await earlier + length;
-      if (characters < TURN_CHARACTERS) return characters;
-      await sleep(this.#clock, 0);
-      return 0;
-    }, () => earlier);
-    return text;
+    const { promise, resolve, reject } = Promise.withResolvers<string>();
+    function* job(): Job {
+      try {
+        const text = encode();
+        resolve(text);
+        yield text.length;
+      } catch (thrown) {
+        reject(thrown);
+      }
+    }
+    this.#encodings.run(job());
+    return promise;
   }
 
   /**

@@ -1,6 +1,6 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Clock } from "../lib/clock.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
+import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
 import { FRAME_BYTES_MAX } from "../replica/options.ts";
@@ -112,7 +112,7 @@ export class ConnectionList {
     try {
       return await this.#requests.ask(session, action, send, this.#options.askTimeoutMs);
     } catch (thrown) {
-      if (thrown instanceof FlotillaError && thrown.code === "node-lost") return NO_CONNECTIONS;
+      if (hasCode(thrown, "node-lost")) return NO_CONNECTIONS;
       throw thrown;
     }
   }

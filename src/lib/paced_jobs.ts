@@ -1,0 +1,45 @@
+import type { Clock } from "./clock.ts";
+import { Deque } from "./deque.ts";
+
+/** Work that is split into steps, usually a generator. Each step yields its cost, and must not throw. */
+export type Job = Iterator<number, void>;
+
+/**
+ * Spreads long jobs over several turns of the event loop. Each turn runs steps until their costs add up to
+ * `turnBudget`. The steps of different jobs alternate, so a long job cannot starve a short one.
+ */
+export class PacedJobs {
+  readonly #clock: Pick<Clock, "timer">;
+  readonly #turnBudget: number;
+  readonly #jobs = new Deque<Job>();
+  /** The cost of the steps in the current turn. */
+  #spent = 0;
+
+  constructor(clock: Pick<Clock, "timer">, turnBudget: number) {
+    this.#clock = clock;
+    this.#turnBudget = turnBudget;
+  }
+
+  /** Runs `job` synchronously as far as this turn's budget allows, and the rest in later turns. */
+  run(job: Job): void {
+    this.#jobs.pushBack(job);
+    this.#work();
+  }
+
+  #work(): void {
+    while (this.#spent < this.#turnBudget) {
+      const job = this.#jobs.popFront();
+      if (job === undefined) return;
+      const { done, value: cost } = job.next();
+      if (done) continue;
+      this.#jobs.pushBack(job);
+      if (this.#spent === 0 && cost > 0) this.#clock.timer(0, () => this.#beginTurn());
+      this.#spent += cost;
+    }
+  }
+
+  #beginTurn(): void {
+    this.#spent = 0;
+    this.#work();
+  }
+}
