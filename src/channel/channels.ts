@@ -14,6 +14,7 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
@@ -37,6 +38,9 @@ import {
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
+
+/** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
+const TURN_SUBSCRIPTIONS = 100;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
@@ -73,6 +77,7 @@ export class Channels {
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
+  readonly #subscriptionJobs: PacedJobs;
   /**
    * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
    * node sends its client a `missed` frame.
@@ -86,6 +91,7 @@ export class Channels {
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
+    this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -296,6 +302,11 @@ export class Channels {
     }
     this.#subscribe(connection, name, infoOf(options), options.presence === true);
     await this.#confirmed(name);
+  }
+
+  /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */
+  paceSubscriptions(job: Job): void {
+    this.#subscriptionJobs.run(job);
   }
 
   /**

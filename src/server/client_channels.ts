@@ -4,8 +4,9 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
-import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
+import type { Job } from "../lib/paced_jobs.ts";
 import { ClientRights, VERBS } from "./client_rights.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
@@ -15,6 +16,11 @@ import type { Identity, RouteOptions, Serving } from "./serving.ts";
  * character. Without this limit, clients could block the node with JSON that is slow to parse.
  */
 const REQUEST_CHARACTERS_MAX = 4_096;
+/**
+ * How many channels of a URL are subscribed immediately. Further channels are paced, because one URL can name
+ * thousands, and `messagesPerSecond` does not apply to them.
+ */
+const UNPACED_URL_CHANNELS = 16;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -73,6 +79,38 @@ export class ClientChannels {
     this.#connectionId = connectionId;
     this.#sink = sink;
     this.#rights = new ClientRights(serving, authorize, connectionId, identity);
+  }
+
+  /**
+   * Subscribes a new client to the channels of its identity and its URL. Closes the socket if a subscription
+   * fails.
+   */
+  subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
+    for (const channel of [...inIdentity, ...inUrl.slice(0, UNPACED_URL_CHANNELS)]) {
+      void this.#subscribeOrClose(channel);
+    }
+    const rest = inUrl.slice(UNPACED_URL_CHANNELS);
+    if (rest.length > 0) this.#serving.channels.paceSubscriptions(this.#subscribeEach(rest));
+  }
+
+  *#subscribeEach(channels: readonly string[]): Job {
+    for (const channel of channels) {
+      if (this.#hasEnded) return;
+      void this.#subscribeOrClose(channel);
+      yield 1;
+    }
+  }
+
+  async #subscribeOrClose(channel: string): Promise<void> {
+    try {
+      await this.subscribe(channel);
+    } catch (thrown) {
+      if (this.#hasEnded) return;
+      this.ended();
+      const { code, message } = asChannelError(thrown);
+      if (code === "closed" || code === "not-running") return;
+      this.#sink.close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
+    }
   }
 
   /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
@@ -251,6 +289,12 @@ export class ClientChannels {
     }
     return check;
   }
+}
+
+/** Returns a FlotillaError unchanged, and converts any other error to one with the code `malformed`. */
+export function asChannelError(thrown: unknown): FlotillaError {
+  if (thrown instanceof FlotillaError) return thrown;
+  return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);
 }
 
 function textOf(data: string | Bytes): string {

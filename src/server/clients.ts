@@ -21,7 +21,7 @@ import type { Socket, SocketEvents } from "../lib/socket.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
 import { type Admission, identify, originAllowed } from "./admission.ts";
-import { ClientChannels } from "./client_channels.ts";
+import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
@@ -215,7 +215,7 @@ function admit(
   }, client);
   // SDK clients subscribe to channels by sending requests. Other clients list their channels in the URL.
   const names = isSdk ? [] : new URL(url).searchParams.getAll("channel");
-  if (names.length > 0 || identity.channels !== undefined) void client.enter(names);
+  if (names.length > 0 || identity.channels !== undefined) client.enter(names);
   return new ClientEvents(client);
 }
 
@@ -395,7 +395,7 @@ class Client implements ConnectionSink {
     const { onRequest } = this.#options;
     const id = this.#connectionId;
     if (topic >= TOPIC.subscribe && topic <= TOPIC.members) {
-      return this.#channels.answer(request).catch((thrown) => asError(thrown));
+      return this.#channels.answer(request).catch(asChannelError);
     }
     const handler = topic === TOPIC.message
       ? () => this.#confirmed(data)
@@ -426,19 +426,9 @@ class Client implements ConnectionSink {
     );
   }
 
-  /**
-   * Subscribes the client to the channels listed in its identity and its URL. Closes the socket if a
-   * subscription fails.
-   */
-  async enter(names: readonly string[]): Promise<void> {
-    const given = Object.keys(this.#identity.channels ?? {});
-    try {
-      await Promise.all([...given, ...names].map((name) => this.#channels.subscribe(name)));
-    } catch (thrown) {
-      const { code, message } = asError(thrown);
-      if (code === "closed" || code === "not-running") return;
-      this.#socket.close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
-    }
+  /** Subscribes the client to the channels listed in its identity and its URL. */
+  enter(inUrl: readonly string[]): void {
+    this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
   }
 
   removedFrom(channel: string): boolean {
@@ -469,12 +459,6 @@ class Client implements ConnectionSink {
     });
     this.#socket.close(CLOSE.internal, "a handler failed");
   }
-}
-
-/** Returns a FlotillaError unchanged, and converts any other error to one with the code `malformed`. */
-function asError(thrown: unknown): FlotillaError {
-  if (thrown instanceof FlotillaError) return thrown;
-  return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);
 }
 
 /**

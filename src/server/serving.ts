@@ -64,7 +64,7 @@ export interface Serving {
   /** The channel operations performed on behalf of this node's clients. */
   readonly channels: Pick<
     Channels,
-    "subscribe" | "unsubscribe" | "revoke" | "publish" | "membersJson" | "list"
+    "subscribe" | "paceSubscriptions" | "unsubscribe" | "revoke" | "publish" | "membersJson" | "list"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

@@ -289,6 +289,30 @@ describe("clients without the SDK in channels", () => {
     const { code, reason } = await client.closed;
     expect([code, reason]).toEqual([4001, 'cannot subscribe to channel "secret": you may not do this']);
   });
+
+  const manyChannels = Array.from({ length: 1_000 }, (_, index) => `channel=${index}`).join("&");
+
+  test("the node serves others while it subscribes a client to 1,000 channels of its URL", async () => {
+    let asked = 0;
+    let askedBeforeTimer = Infinity;
+    decide = () => {
+      if (asked++ === 0) setTimeout(() => askedBeforeTimer = asked);
+      return true;
+    };
+    const client = await plain(a, manyChannels);
+    await until("the last channel", async () => (await b.cluster.channel("999").members()).length === 1);
+    client.socket.close();
+    expect(asked).toBe(1_000);
+    expect(askedBeforeTimer).toBeLessThan(500);
+  });
+
+  test("after a refusal, authorize is not asked about all the other channels of a long URL", async () => {
+    let asked = 0;
+    decide = () => void asked++;
+    const { code } = await (await plain(a, manyChannels)).closed;
+    expect(code).toBe(4001);
+    expect(asked).toBeLessThan(500);
+  });
 });
 
 describe("the tabs of a user", () => {

@@ -120,6 +120,7 @@ export class FakeCluster implements ServedCluster {
       handling() {},
       channels: {
         subscribe: withoutChannels,
+        paceSubscriptions: withoutChannels,
         unsubscribe: () => false,
         revoke: withoutChannels,
         publish: withoutChannels,
