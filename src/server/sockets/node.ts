@@ -2,44 +2,30 @@
  * The adapter for Node and Deno: node:http, with @hono/node-server for requests and the ws package for
  * sockets. `attach()` also uses this adapter on Bun.
  */
-import { Buffer } from "node:buffer";
+import type { Buffer } from "node:buffer";
 import { createServer, type IncomingMessage, ServerResponse } from "node:http";
 import { createServer as createTlsServer, Server as TlsServer } from "node:https";
 import type { Socket as TcpSocket } from "node:net";
-import process from "node:process";
 import type { Duplex } from "node:stream";
 import type { HttpBindings } from "@hono/node-server";
-import type { WebSocket as WsSocket, WebSocketServer } from "ws";
-import { type Bytes, compactBytes, ownBytes, utf8 } from "../../lib/bytes.ts";
-import { CLOSE } from "../../lib/close_codes.ts";
-import { Deque } from "../../lib/deque.ts";
+import type { WebSocket, WebSocketServer } from "ws";
 import { loadNodeServer } from "../../lib/node_server.ts";
 import { readCertificate } from "../../lib/tls_node.ts";
 import { utf8Length } from "../../lib/utf8_length.ts";
 import type { AdapterServer, ExchangeSettings, ListenSettings } from "../contract.ts";
 import { errorBody } from "../errors.ts";
 import { serverTls, watchCertificate } from "./certificate.ts";
-import { exchange, notAHandshake, type TcpEnd, type WantedUpgrade } from "./exchange.ts";
-import { Corks } from "./corks.ts";
+import { exchange, notAHandshake, type TcpEnd } from "./exchange.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { pathOf } from "./plain_path.ts";
 import { RequestBursts } from "./request_bursts.ts";
-import type { RawSocket, ServerSocket } from "./server_socket.ts";
-import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { Upload } from "./upload.ts";
+import { BunWsSocket, type WsSocket } from "./ws_socket.ts";
+import { tcpSockets } from "./ws_tcp_socket.ts";
 
-/**
- * Whether the WebSocket's data pass through the TCP socket of `node:http`. Bun replaces the ws package with
- * native code that bypasses this socket. On Bun, frames written to it would be reordered or lost.
- */
-const USES_TCP_SOCKET = !("Bun" in globalThis);
-/** Each time this many more bytes of a long message arrive, the client's heartbeat timeout is reset. */
-const PROGRESS_BYTES = 16_384;
-/** The error code of the ws package for a message above its limit. */
-const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
 /**
  * How often the server checks for request header timeouts, in ms. The actual interval is the smaller of this
  * value and `heartbeatTimeoutMs`. A request's headers must arrive within two intervals.
@@ -71,24 +57,36 @@ export interface NodeHandlers {
   endUndecided(): void;
 }
 
+/** The parts of this adapter that differ between Bun and the other runtimes. */
+interface RuntimeParts {
+  /** The default of `limits.connections`. */
+  readonly connectionsDefault: number;
+  readonly bursts?: RequestBursts;
+  wrap(webSocket: WebSocket, tcp: TcpSocket): WsSocket;
+}
+
+function runtimeParts(settings: ExchangeSettings): RuntimeParts {
+  if ("Bun" in globalThis) {
+    return {
+      connectionsDefault: connectionsInMemory(settings),
+      bursts: new RequestBursts(),
+      wrap: (webSocket, tcp) => new BunWsSocket(webSocket, tcp),
+    };
+  }
+  return { connectionsDefault: Infinity, wrap: tcpSockets(settings.limits.unfinishedBytes) };
+}
+
 export async function handlersOn(settings: ExchangeSettings, room: Room = findRoom()): Promise<NodeHandlers> {
   const { getRequestListener, WebSocketServer } = await loadNodeServer();
-  const connectionsDefault = USES_TCP_SOCKET ? Infinity : connectionsInMemory(settings);
-  const { connections = connectionsDefault, unfinishedBytes } = settings.limits;
+  const runtime = runtimeParts(settings);
+  const { connections = runtime.connectionsDefault } = settings.limits;
   const limiter = new ConnectionLimiter(settings, Math.min(connections, room.clients));
   const sockets = new OpenSockets(settings, limiter);
-  const corks = new Corks((end) => process.nextTick(end));
-  const frames = new Frames();
-  const unfinished = new UnfinishedMessages<ServerSocket>(
-    unfinishedBytes,
-    (socket) => socket.expel(CLOSE.unfinished, "unfinished messages take too much memory"),
-  );
   const upgraders = new Map<number, WebSocketServer>();
   const protocols = new WeakMap<IncomingMessage, string>();
   const undecided = new Set<Duplex>();
   /** The number of unanswered requests on each connection. */
   const unanswered = new WeakMap<TcpSocket, number>();
-  const bursts = USES_TCP_SOCKET ? undefined : new RequestBursts();
 
   /**
    * Returns the WebSocketServer with this message limit. Each WebSocketServer has a single limit, and the
@@ -114,7 +112,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     outgoing.once("finish", () => void upload?.discard());
     const path = pathOf(incoming.url ?? "");
     const end = endOf(incoming.socket);
-    await bursts?.pause();
+    await runtime.bursts?.pause();
     const answer = await exchange(settings, limiter, upload?.request ?? request, end, path);
     const response = answer.kind === "response" ? answer.response : notAHandshake();
     // Node treats a handshake without the header `Connection: upgrade` as an ordinary request, which cannot be
@@ -161,7 +159,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
         let hasOpened = false;
         upgrader(messageBytesMax).handleUpgrade(incoming, stream, head, (webSocket) => {
           hasOpened = true;
-          attach(webSocket, tcp, answer.upgrade, sockets, { corks, frames }, unfinished);
+          runtime.wrap(webSocket, tcp).start(sockets, answer.upgrade);
         });
         // The client may have gone in the meantime.
         if (!hasOpened) sockets.abandon(answer.upgrade);
@@ -297,282 +295,4 @@ async function answerWith(response: Response, incoming: IncomingMessage, tcp: Tc
   } catch {
     tcp.destroy();
   }
-}
-
-/**
- * Longer messages are sent in fragments of this many bytes (RFC 6455, 5.4). Each fragment is sent when the
- * kernel has taken the fragment before it. Without fragments, a slow client would have to read the whole
- * message before `bufferedBytes` drops or a ping gets through.
- */
-const FRAGMENT_BYTES = 262_144;
-
-/** Sends a long message in fragments. Messages that are sent in the meantime wait here for their turn. */
-class Fragments {
-  readonly #webSocket: WsSocket;
-  readonly #drained: () => void;
-  readonly #messages = new Deque<{ readonly bytes: Bytes; readonly binary: boolean }>();
-  /** How many bytes of the first message in `#messages` have already been passed to the ws package. */
-  #at = 0;
-  /** The number of queued bytes that have not been passed to the ws package yet. */
-  bytes = 0;
-  /** Called when all messages have been written to the kernel. */
-  onEnd: () => void = () => {};
-
-  constructor(webSocket: WsSocket, drained: () => void) {
-    this.#webSocket = webSocket;
-    this.#drained = drained;
-  }
-
-  add(data: string | Bytes): void {
-    const bytes = typeof data === "string" ? utf8(data) : compactBytes(data);
-    this.#messages.pushBack({ bytes, binary: typeof data !== "string" });
-    this.bytes += bytes.byteLength;
-    if (this.#messages.size === 1) this.#next();
-  }
-
-  #next(): void {
-    const first = this.#messages.front();
-    if (first === undefined) return this.onEnd();
-    const fragment = first.bytes.subarray(this.#at, this.#at + FRAGMENT_BYTES);
-    this.#at += fragment.byteLength;
-    this.bytes -= fragment.byteLength;
-    const fin = this.#at === first.bytes.byteLength;
-    this.#webSocket.send(fragment, { binary: first.binary, fin }, (error) => {
-      // The ws package passes an error if the socket has closed.
-      if (error) return;
-      if (fin) {
-        this.#messages.popFront();
-        this.#at = 0;
-      }
-      this.#next();
-      this.#drained();
-    });
-  }
-}
-
-/** Binary messages above this size bypass `Frames`, which would have to copy them. */
-const FRAMED_BYTES_MAX = 16_384;
-
-/**
- * Encodes messages as WebSocket frames. The ws package would do this again for each socket that gets the same
- * message, and would write the header and the payload separately.
- */
-class Frames {
-  #data: string | Bytes | undefined = undefined;
-  #frame: Bytes | undefined = undefined;
-
-  /** Returns the frame of a message. Returns undefined if the ws package should encode it. */
-  of(data: string | Bytes): Bytes | undefined {
-    if (data === this.#data) return this.#frame;
-    if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX) return undefined;
-    this.#data = data;
-    return this.#frame = frameOf(data);
-  }
-
-  /**
-   * Like `of()`, for a frame that may stay queued for a long time. Copies a short frame out of Node's buffer
-   * pool, because a view into the pool would keep up to 64 KiB in memory.
-   */
-  compactOf(data: string | Bytes): Bytes | undefined {
-    const frame = this.of(data);
-    return frame === undefined ? undefined : this.#frame = compactBytes(frame);
-  }
-
-  /**
-   * Clears the cached frame. Must be called before a socket is flushed: after the flush, the sender may
-   * refill the same array, and the cache would return a stale frame for it.
-   */
-  forget(): void {
-    this.#data = this.#frame = undefined;
-  }
-}
-
-/** Encodes a message as one frame (RFC 6455, 5.2). Servers do not mask frames. */
-function frameOf(data: string | Bytes): Bytes {
-  const isText = typeof data === "string";
-  const length = isText ? Buffer.byteLength(data) : data.byteLength;
-  const at = length < 126 ? 2 : length < 65_536 ? 4 : 10;
-  const frame = Buffer.allocUnsafe(at + length);
-  frame[0] = isText ? 0x81 : 0x82;
-  frame[1] = at === 2 ? length : at === 4 ? 126 : 127;
-  if (at === 4) frame.writeUInt16BE(length, 2);
-  if (at === 10) frame.writeBigUInt64BE(BigInt(length), 2);
-  if (isText) frame.write(data, at);
-  else frame.set(data, at);
-  return frame;
-}
-
-/** The state shared by all sockets of one listener. */
-interface Shared {
-  readonly corks: Corks;
-  readonly frames: Frames;
-}
-
-/** A socket of the ws package. */
-class NodeSocket implements RawSocket {
-  /**
-   * Called when messages have been written to the kernel. Messages that were sent in the same turn are
-   * reported together.
-   */
-  drained: () => void = () => {};
-  readonly #webSocket: WsSocket;
-  readonly #tcp: TcpSocket;
-  readonly #shared: Shared;
-  #corked = false;
-  /** Whether the TCP socket's write buffer already contained data when the socket was last corked. */
-  #hasBacklog = false;
-  /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
-  #unwritten = 0;
-  #draining = false;
-  /**
-   * The long message that is being sent in fragments, and the messages queued behind it. Undefined if no long
-   * message is being sent.
-   */
-  #fragments: Fragments | undefined = undefined;
-
-  constructor(webSocket: WsSocket, tcp: TcpSocket, shared: Shared) {
-    this.#webSocket = webSocket;
-    this.#tcp = tcp;
-    this.#shared = shared;
-  }
-
-  get bufferedBytes(): number {
-    return this.#webSocket.bufferedAmount + (this.#fragments?.bytes ?? 0);
-  }
-
-  send(data: string | Uint8Array<ArrayBuffer>): boolean {
-    // After a TCP reset, the ws package still reports an open socket for a while, and may still deliver
-    // hundreds of messages. The answers to them are dropped here, because the ws package would create an
-    // error with a stack for each answer.
-    if (this.#tcp.destroyed || this.#webSocket.readyState !== this.#webSocket.OPEN) return false;
-    if (this.#fragments !== undefined || data.length > FRAGMENT_BYTES) {
-      this.#fragments ??= this.#newFragments();
-      this.#fragments.add(data);
-      return true;
-    }
-    this.#unwritten++;
-    if (!USES_TCP_SOCKET) {
-      this.#webSocket.send(data, this.#written);
-      return true;
-    }
-    if (!this.#corked) {
-      this.#corked = true;
-      this.#hasBacklog = this.#tcp.writableLength > 0;
-      this.#tcp.cork();
-      this.#shared.corks.add(this);
-    }
-    const { frames } = this.#shared;
-    const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
-    // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `#tcp`
-    // synchronously.
-    if (frame === undefined) this.#webSocket.send(data, this.#written);
-    else this.#tcp.write(frame, this.#written);
-    return true;
-  }
-
-  close(code: number, reason: string): void {
-    if (this.#fragments === undefined) this.#webSocket.close(code, reason);
-    else this.#fragments.onEnd = () => this.#webSocket.close(code, reason);
-  }
-
-  terminate(): void {
-    this.#webSocket.terminate();
-  }
-
-  ping(): boolean {
-    this.#webSocket.ping();
-    return true;
-  }
-
-  pause(): boolean {
-    this.#webSocket.pause();
-    return true;
-  }
-
-  resume(): void {
-    this.#webSocket.resume();
-  }
-
-  uncork(): void {
-    if (!this.#corked) return;
-    this.#corked = false;
-    this.#shared.frames.forget();
-    this.#tcp.uncork();
-  }
-
-  #newFragments(): Fragments {
-    const fragments = new Fragments(this.#webSocket, () => this.drained());
-    fragments.onEnd = () => void (this.#fragments = undefined);
-    return fragments;
-  }
-
-  /**
-   * The write callback of each message. Calls `drained()` once for all messages that were written together.
-   */
-  #written = (): void => {
-    this.#unwritten--;
-    if (this.#draining) return;
-    if (this.#unwritten === 0) return this.drained();
-    this.#draining = true;
-    queueMicrotask(() => {
-      this.#draining = false;
-      this.drained();
-    });
-  };
-}
-
-function attach(
-  webSocket: WsSocket,
-  tcp: TcpSocket,
-  wanted: WantedUpgrade,
-  sockets: OpenSockets,
-  shared: Shared,
-  unfinished: UnfinishedMessages<ServerSocket>,
-): void {
-  const raw = new NodeSocket(webSocket, tcp, shared);
-  const socket = sockets.adopt(raw, wanted);
-  raw.drained = () => {
-    // A broken connection discards its buffer. Those bytes must not be reported as sent.
-    if (!tcp.destroyed && !tcp.errored) socket.drained();
-  };
-  webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
-    socket.received(isBinary ? ownBytes(data) : data.toString());
-  });
-  const meter = new FrameMeter();
-  /** How many bytes of the unfinished message had arrived at the last call of `socket.heard()`. */
-  let heardBytes = 0;
-  if (!USES_TCP_SOCKET) {
-    const count = (data: Buffer): void => socket.arrived(1, data.length);
-    webSocket.on("message", count).on("ping", count).on("pong", count);
-    webSocket.on("ping", () => socket.pinged());
-  } else if (wanted.isNode !== true) {
-    tcp.on("data", (bytes: Uint8Array) => {
-      socket.arrived(meter.read(bytes), bytes.length);
-      unfinished.update(socket, meter);
-      const { unfinishedBytes } = meter;
-      if (unfinishedBytes < heardBytes) heardBytes = 0;
-      if (unfinishedBytes - heardBytes < PROGRESS_BYTES) return;
-      heardBytes = unfinishedBytes;
-      socket.heard();
-    });
-  }
-  // While a message is only partly received, pings and pongs do not reset the heartbeat timeout. Otherwise a
-  // client could stall in the middle of a message and stay connected forever.
-  const heard = (): void => {
-    if (meter.unfinishedBytes === 0) socket.heard();
-  };
-  webSocket.on("ping", heard);
-  webSocket.on("pong", heard);
-  let tooLarge = false;
-  // At this point, the ws package has already begun to close the socket. The code is 1009 for a message above
-  // the limit, and 1002 or 1007 for an invalid one.
-  webSocket.on("error", (error: Error & { code?: string }) => {
-    tooLarge ||= error.code === TOO_BIG;
-    socket.closing();
-  });
-  webSocket.on("close", (code: number, reason: Buffer) => {
-    unfinished.delete(socket);
-    socket.ended(tooLarge ? CLOSE.tooLarge : code, reason.toString());
-  });
-  socket.start();
 }

@@ -1,0 +1,147 @@
+import type { Buffer } from "node:buffer";
+import type { Socket as TcpSocket } from "node:net";
+import type { WebSocket } from "ws";
+import { type Bytes, ownBytes } from "../../lib/bytes.ts";
+import { CLOSE } from "../../lib/close_codes.ts";
+import type { WantedUpgrade } from "./exchange.ts";
+import type { OpenSockets } from "./open_sockets.ts";
+import type { RawSocket, ServerSocket } from "./server_socket.ts";
+import { FRAGMENT_BYTES, Fragments } from "./ws_fragments.ts";
+
+/** The error code of the ws package for a message above its limit. */
+const TOO_BIG = "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH";
+
+/** A socket of the ws package. */
+export abstract class WsSocket implements RawSocket {
+  /**
+   * Called when messages have been written to the kernel. Messages that were sent in the same turn are
+   * reported together.
+   */
+  #drained: () => void = () => {};
+  protected readonly webSocket: WebSocket;
+  protected readonly tcp: TcpSocket;
+  /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
+  #unwritten = 0;
+  #draining = false;
+  /**
+   * The long message that is being sent in fragments, and the messages queued behind it. Undefined if no long
+   * message is being sent.
+   */
+  #fragments: Fragments | undefined = undefined;
+
+  constructor(webSocket: WebSocket, tcp: TcpSocket) {
+    this.webSocket = webSocket;
+    this.tcp = tcp;
+  }
+
+  get bufferedBytes(): number {
+    return this.webSocket.bufferedAmount + (this.#fragments?.bytes ?? 0);
+  }
+
+  /** Adds this socket to `sockets`, and starts to report its events. */
+  start(sockets: OpenSockets, wanted: WantedUpgrade): void {
+    const { webSocket, tcp } = this;
+    const socket = sockets.adopt(this, wanted);
+    this.#drained = () => {
+      // A broken connection discards its buffer. Those bytes must not be reported as sent.
+      if (!tcp.destroyed && !tcp.errored) socket.drained();
+    };
+    webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
+      socket.received(isBinary ? ownBytes(data) : data.toString());
+    });
+    this.watchInput(socket, wanted);
+    let tooLarge = false;
+    // At this point, the ws package has already begun to close the socket. The code is 1009 for a message above
+    // the limit, and 1002 or 1007 for an invalid one.
+    webSocket.on("error", (error: Error & { code?: string }) => {
+      tooLarge ||= error.code === TOO_BIG;
+      socket.closing();
+    });
+    webSocket.on("close", (code: number, reason: Buffer) => {
+      socket.ended(tooLarge ? CLOSE.tooLarge : code, reason.toString());
+    });
+    socket.start();
+  }
+
+  send(data: string | Uint8Array<ArrayBuffer>): boolean {
+    // After a TCP reset, the ws package still reports an open socket for a while, and may still deliver
+    // hundreds of messages. The answers to them are dropped here, because the ws package would create an
+    // error with a stack for each answer.
+    if (this.tcp.destroyed || this.webSocket.readyState !== this.webSocket.OPEN) return false;
+    if (this.#fragments !== undefined || data.length > FRAGMENT_BYTES) {
+      this.#fragments ??= this.#newFragments();
+      this.#fragments.add(data);
+      return true;
+    }
+    this.#unwritten++;
+    this.write(data, this.#written);
+    return true;
+  }
+
+  close(code: number, reason: string): void {
+    if (this.#fragments === undefined) this.webSocket.close(code, reason);
+    else this.#fragments.onEnd = () => this.webSocket.close(code, reason);
+  }
+
+  terminate(): void {
+    this.webSocket.terminate();
+  }
+
+  ping(): boolean {
+    this.webSocket.ping();
+    return true;
+  }
+
+  pause(): boolean {
+    this.webSocket.pause();
+    return true;
+  }
+
+  resume(): void {
+    this.webSocket.resume();
+  }
+
+  /** Sends a message in one frame. Calls `written` when the kernel has taken the frame. */
+  protected abstract write(data: string | Bytes, written: () => void): void;
+
+  /** Reports incoming traffic to `socket`, for its rate limits and its heartbeat timeout. */
+  protected abstract watchInput(socket: ServerSocket, wanted: WantedUpgrade): void;
+
+  #newFragments(): Fragments {
+    const fragments = new Fragments(this.webSocket, () => this.#drained());
+    fragments.onEnd = () => void (this.#fragments = undefined);
+    return fragments;
+  }
+
+  /**
+   * The write callback of each message. Calls `drained()` once for all messages that were written together.
+   */
+  #written = (): void => {
+    this.#unwritten--;
+    if (this.#draining) return;
+    if (this.#unwritten === 0) return this.#drained();
+    this.#draining = true;
+    queueMicrotask(() => {
+      this.#draining = false;
+      this.#drained();
+    });
+  };
+}
+
+/**
+ * A socket on Bun. Bun replaces the ws package with native code that bypasses the TCP socket of `node:http`.
+ * Frames written to that socket would be reordered or lost.
+ */
+export class BunWsSocket extends WsSocket {
+  protected override write(data: string | Bytes, written: () => void): void {
+    this.webSocket.send(data, written);
+  }
+
+  protected override watchInput(socket: ServerSocket): void {
+    const count = (data: Buffer): void => socket.arrived(1, data.length);
+    const heard = (): void => socket.heard();
+    this.webSocket.on("message", count).on("ping", count).on("pong", count);
+    this.webSocket.on("ping", () => socket.pinged());
+    this.webSocket.on("ping", heard).on("pong", heard);
+  }
+}

@@ -1,0 +1,149 @@
+/** Sockets of the ws package on Node and Deno, where all data pass through the TCP socket of `node:http`. */
+import { Buffer } from "node:buffer";
+import process from "node:process";
+import type { Socket as TcpSocket } from "node:net";
+import type { WebSocket } from "ws";
+import { type Bytes, compactBytes } from "../../lib/bytes.ts";
+import { CLOSE } from "../../lib/close_codes.ts";
+import type { WantedUpgrade } from "./exchange.ts";
+import { Corks } from "./corks.ts";
+import type { ServerSocket } from "./server_socket.ts";
+import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
+import { WsSocket } from "./ws_socket.ts";
+
+/** Each time this many more bytes of a long message arrive, the client's heartbeat timeout is reset. */
+const PROGRESS_BYTES = 16_384;
+
+/** The state shared by all sockets of one listener. */
+interface Shared {
+  readonly corks: Corks;
+  readonly frames: Frames;
+  readonly unfinished: UnfinishedMessages<ServerSocket>;
+}
+
+/** Returns a function that wraps the sockets of one listener. */
+export function tcpSockets(unfinishedBytesMax: number): (webSocket: WebSocket, tcp: TcpSocket) => WsSocket {
+  const shared: Shared = {
+    corks: new Corks((end) => process.nextTick(end)),
+    frames: new Frames(),
+    unfinished: new UnfinishedMessages<ServerSocket>(
+      unfinishedBytesMax,
+      (socket) => socket.expel(CLOSE.unfinished, "unfinished messages take too much memory"),
+    ),
+  };
+  return (webSocket, tcp) => new TcpWsSocket(webSocket, tcp, shared);
+}
+
+/** Writes batches of frames directly to the TCP socket, and measures the bytes that arrive on it. */
+class TcpWsSocket extends WsSocket {
+  readonly #shared: Shared;
+  #corked = false;
+  /** Whether the TCP socket's write buffer already contained data when the socket was last corked. */
+  #hasBacklog = false;
+
+  constructor(webSocket: WebSocket, tcp: TcpSocket, shared: Shared) {
+    super(webSocket, tcp);
+    this.#shared = shared;
+  }
+
+  uncork(): void {
+    if (!this.#corked) return;
+    this.#corked = false;
+    this.#shared.frames.forget();
+    this.tcp.uncork();
+  }
+
+  protected override write(data: string | Bytes, written: () => void): void {
+    if (!this.#corked) {
+      this.#corked = true;
+      this.#hasBacklog = this.tcp.writableLength > 0;
+      this.tcp.cork();
+      this.#shared.corks.add(this);
+    }
+    const { frames } = this.#shared;
+    const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
+    // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `tcp`
+    // synchronously.
+    if (frame === undefined) this.webSocket.send(data, written);
+    else this.tcp.write(frame, written);
+  }
+
+  protected override watchInput(socket: ServerSocket, wanted: WantedUpgrade): void {
+    const { webSocket, tcp } = this;
+    const { unfinished } = this.#shared;
+    const meter = new FrameMeter();
+    /** How many bytes of the unfinished message had arrived at the last call of `socket.heard()`. */
+    let heardBytes = 0;
+    if (wanted.isNode !== true) {
+      tcp.on("data", (bytes: Uint8Array) => {
+        socket.arrived(meter.read(bytes), bytes.length);
+        unfinished.update(socket, meter);
+        const { unfinishedBytes } = meter;
+        if (unfinishedBytes < heardBytes) heardBytes = 0;
+        if (unfinishedBytes - heardBytes < PROGRESS_BYTES) return;
+        heardBytes = unfinishedBytes;
+        socket.heard();
+      });
+    }
+    // While a message is only partly received, pings and pongs do not reset the heartbeat timeout. Otherwise a
+    // client could stall in the middle of a message and stay connected forever.
+    const heard = (): void => {
+      if (meter.unfinishedBytes === 0) socket.heard();
+    };
+    webSocket.on("ping", heard);
+    webSocket.on("pong", heard);
+    webSocket.on("close", () => unfinished.delete(socket));
+  }
+}
+
+/** Binary messages above this size bypass `Frames`, which would have to copy them. */
+const FRAMED_BYTES_MAX = 16_384;
+
+/**
+ * Encodes messages as WebSocket frames. The ws package would do this again for each socket that gets the same
+ * message, and would write the header and the payload separately.
+ */
+class Frames {
+  #data: string | Bytes | undefined = undefined;
+  #frame: Bytes | undefined = undefined;
+
+  /** Returns the frame of a message. Returns undefined if the ws package should encode it. */
+  of(data: string | Bytes): Bytes | undefined {
+    if (data === this.#data) return this.#frame;
+    if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX) return undefined;
+    this.#data = data;
+    return this.#frame = frameOf(data);
+  }
+
+  /**
+   * Like `of()`, for a frame that may stay queued for a long time. Copies a short frame out of Node's buffer
+   * pool, because a view into the pool would keep up to 64 KiB in memory.
+   */
+  compactOf(data: string | Bytes): Bytes | undefined {
+    const frame = this.of(data);
+    return frame === undefined ? undefined : this.#frame = compactBytes(frame);
+  }
+
+  /**
+   * Clears the cached frame. Must be called before a socket is flushed: after the flush, the sender may
+   * refill the same array, and the cache would return a stale frame for it.
+   */
+  forget(): void {
+    this.#data = this.#frame = undefined;
+  }
+}
+
+/** Encodes a message as one frame (RFC 6455, 5.2). Servers do not mask frames. */
+function frameOf(data: string | Bytes): Bytes {
+  const isText = typeof data === "string";
+  const length = isText ? Buffer.byteLength(data) : data.byteLength;
+  const at = length < 126 ? 2 : length < 65_536 ? 4 : 10;
+  const frame = Buffer.allocUnsafe(at + length);
+  frame[0] = isText ? 0x81 : 0x82;
+  frame[1] = at === 2 ? length : at === 4 ? 126 : 127;
+  if (at === 4) frame.writeUInt16BE(length, 2);
+  if (at === 10) frame.writeBigUInt64BE(BigInt(length), 2);
+  if (isText) frame.write(data, at);
+  else frame.set(data, at);
+  return frame;
+}
