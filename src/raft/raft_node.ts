@@ -114,6 +114,7 @@ export class RaftNode implements LinkService, RaftPart {
       peers,
       post: this.#post,
       expected: context.expected,
+      hasWitnessProcess: typeof context.witness === "string",
       isDiscovering: context.isDiscovering,
       host: this.#membershipHost(),
     });

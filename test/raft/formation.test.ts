@@ -71,6 +71,22 @@ function membersOf(verdict: Verdict): [string, number][] | string {
     : verdict.kind;
 }
 
+test("node lists do not differ just because only one node has reached the witness at its URL", () => {
+  const listing = (raftId: number, unresolved: string[]): Identity => ({
+    ...identity(raftId, null),
+    expects: { kind: "list", nodeIds: ["a", "b"], unresolved },
+  });
+  const judge = (own: string[], peer: string[], hasWitnessProcess: boolean): Verdict =>
+    judgeNewcomer(
+      { nodeId: "a", own: listing(1, own), peers: new Map([["b", listing(2, peer)]]) },
+      hasWitnessProcess,
+    );
+  expect(judge(["ws://w"], [], true)).toMatchObject({ refused: false, reason: "waiting for ws://w" });
+  expect(judge([], ["ws://w"], true)).toMatchObject({ refused: false });
+  expect(judge([], ["ws://w", "ws://c"], true)).toMatchObject({ refused: true });
+  expect(judge([], ["ws://c"], false)).toMatchObject({ refused: true });
+});
+
 describe("re-forming a cluster that lost its quorum", () => {
   test("a cluster in a joint configuration is re-formed if most of the outgoing voters have lost their data", () => {
     // Node a lost its disk, so its raftId changed from 1 to 4. During that configuration change, node b

@@ -51,7 +51,7 @@ export type Verdict =
   | { readonly kind: "run" };
 
 /** Decides whether a node that belongs to no cluster should wait or propose a new cluster. */
-export function judgeNewcomer(scene: Scene): Verdict {
+export function judgeNewcomer(scene: Scene, hasWitnessProcess = false): Verdict {
   const formed = [...scene.peers].filter(([, { clusterId }]) => clusterId !== null);
   const [first, second] = strangers(formed);
   if (first !== undefined && second !== undefined) {
@@ -62,20 +62,26 @@ export function judgeNewcomer(scene: Scene): Verdict {
   }
   if (formed[0] !== undefined) return waits(`waiting to be added to the cluster of ${formed[0][0]}`);
   const { expects } = scene.own;
-  return expects.kind === "list" ? judgeList(scene, expects) : judgeCount(scene, expects.count);
+  return expects.kind === "list"
+    ? judgeList(scene, expects, hasWitnessProcess)
+    : judgeCount(scene, expects.count);
 }
 
 type Listed = Identity["expects"] & { readonly kind: "list" };
 
-function judgeList(scene: Scene, expects: Listed): Verdict {
+function judgeList(scene: Scene, expects: Listed, hasWitnessProcess: boolean): Verdict {
   const { nodeId, peers } = scene;
+  // One unresolved address may belong to the witness, which is dropped from the list once it has answered.
+  const isLonger = (a: Identity["expects"], b: Identity["expects"]): boolean =>
+    entryCount(a) - (hasWitnessProcess && !isResolved(a) ? 1 : 0) > entryCount(b);
   for (const [peerId, peer] of peers) {
     if (!expects.nodeIds.includes(peerId) || sameExpectation(peer.expects, expects)) continue;
     const mine = listOf(nodeId, scene.own), theirs = listOf(peerId, peer);
     // Two node lists may refer to the same node by different addresses. Until every address is resolved to a
     // nodeId, only a difference in length proves that the lists differ.
     if (
-      entryCount(peer.expects) !== entryCount(expects) || (isResolved(peer.expects) && isResolved(expects))
+      isLonger(peer.expects, expects) || isLonger(expects, peer.expects) ||
+      (isResolved(peer.expects) && isResolved(expects))
     ) {
       return refuses(`refused to form a cluster: node lists differ: ${mine}; ${theirs}`);
     }

@@ -55,6 +55,8 @@ export interface MembershipContext {
   readonly post: Pick<Post, "frame">;
   /** The nodes with which this node may form a cluster. */
   readonly expected: () => Expectation;
+  /** Whether the cluster has a witness process, whose address may be in the node lists. */
+  readonly hasWitnessProcess: boolean;
   /** Whether this node is still looking for running nodes. */
   readonly isDiscovering: (() => boolean) | undefined;
   readonly host: MembershipHost;
@@ -204,7 +206,9 @@ export class Membership implements MemberHolder {
     if (this.#storage === undefined || this.#suspended !== undefined || this.#removed) return;
     if (this.#yieldsToTwin() || (this.#member !== undefined && this.#yieldsToStrangers())) return;
     const scene = this.#scene();
-    const verdict = "voters" in scene ? judgeMember(scene) : judgeNewcomer(scene);
+    const verdict = "voters" in scene
+      ? judgeMember(scene)
+      : judgeNewcomer(scene, this.#context.hasWitnessProcess);
     const formsAlone = verdict.kind === "form" && verdict.members.length === 1;
     if (formsAlone && this.#context.isDiscovering?.() === true) return;
     if (verdict.kind === "wait" && verdict.reason !== this.#reason) {
