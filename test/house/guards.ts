@@ -314,6 +314,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "removing a client from a channel clears the client's cached permissions for that channel",
   },
   {
+    harm: "strangers block a node with a request body in one-byte chunks",
+    file: "src/server/sockets/upload.ts",
+    guard: "if (chunksLeft < 0) return this.#onGiveUp?.();",
+    instead: "",
+    testFile: "test/server/limits.test.ts",
+    testName: "the server gives up discarding a long body only if its chunks are smaller than 512 bytes",
+  },
+  {
     harm: "strangers block a node with pipelined requests",
     file: "src/server/sockets/node.ts",
     guard: "if (count > PIPELINED_MAX) return void socket.destroy();",

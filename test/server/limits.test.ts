@@ -10,6 +10,7 @@ import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { Allowance, Pace } from "../../src/server/sockets/pace.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
+import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -441,6 +442,76 @@ describe("input that is cheap to send but expensive to handle", () => {
     ends.push(() => client.destroy());
     await until("it is answered", () => client.head !== "");
     expect(client.status).toBe(431);
+  });
+
+  test.each(["websocket", ""])("the 431 of node:http names the limit (upgrade: %s)", async (upgrade) => {
+    const { listener } = await start("attach()");
+    const headers = Object.fromEntries(Array.from({ length: 300 }, (_, index) => [`h${index}`, "1"]));
+    const client = await RawClient.connect(listener.port, "/http", { ...headers, upgrade });
+    ends.push(() => client.destroy());
+    await until("the connection is closed", () => client.ended);
+    expect(client.status).toBe(431);
+    // Bun refuses the request itself, without a body.
+    if (!("Bun" in globalThis)) expect(client.body).toContain("at most 200 headers");
+  });
+
+  test.each([...ADAPTERS])("%s answers 400 if no URL can be built from the Host header", async (adapter) => {
+    const { listener } = await start(adapter);
+    for (
+      const host of ["1.2.3.4.5", `xn--${"9".repeat(8_000)}`].filter((host) =>
+        !URL.canParse(`http://${host}`)
+      )
+    ) {
+      const client = await RawClient.connect(listener.port, "/http", { host, upgrade: "" });
+      ends.push(() => client.destroy());
+      await until("it is answered", () => client.head !== "");
+      expect(client.status).toBe(400);
+    }
+  });
+
+  /** Sends a body in one-byte chunks, and then a second request. Returns the number of answers. */
+  async function answersAfterChunks(
+    head: string,
+    chunks: number,
+    { listener }: AdapterFixture,
+  ): Promise<number> {
+    const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});
+    ends.push(() => tcp.destroy());
+    let text = "";
+    tcp.on("data", (data: unknown) => text += String(data));
+    const answers = (): number => text.split("HTTP/1.1 ").length - 1;
+    tcp.write(`${head}\r\ntransfer-encoding: chunked\r\n\r\n`);
+    await until("the first request is answered", () => answers() === 1);
+    tcp.write(`${"1\r\nx\r\n".repeat(chunks)}0\r\n\r\n${GET}`);
+    await until("the connection is closed, or both are answered", () => tcp.destroyed || answers() === 2);
+    return answers();
+  }
+
+  test("the server discards an unread body of 4,000 tiny chunks, but closes the connection for 500,000", async () => {
+    const fixture = await start("attach()");
+    const post = "POST /http HTTP/1.1\r\nhost: a";
+    expect(await answersAfterChunks(post, 4_000, fixture)).toBe(2);
+    // Deno parses more than 100,000 chunks before the first one is discarded.
+    expect(await answersAfterChunks(post, 500_000, fixture)).toBe(1);
+  });
+
+  test("the server gives up discarding a long body only if its chunks are smaller than 512 bytes", async () => {
+    const givenUp: number[] = [];
+    for (const bytes of [1, 512]) {
+      let left = 5_000;
+      const body = new ReadableStream<Uint8Array>({
+        pull: (controller) => left-- > 0 ? controller.enqueue(new Uint8Array(bytes)) : controller.close(),
+      });
+      const request = new Request("http://a/", { method: "POST" });
+      await new Upload(request, body, new SimClock(), () => givenUp.push(bytes)).discard();
+    }
+    expect(givenUp).toEqual([1]);
+  });
+
+  test("the server does not read the chunked body of a GET, or of a request with an invalid Host header", async () => {
+    const fixture = await start("attach()");
+    expect(await answersAfterChunks("GET /http HTTP/1.1\r\nhost: a", 10, fixture)).toBe(1);
+    expect(await answersAfterChunks("POST /http HTTP/1.1\r\nhost: %ff", 10, fixture)).toBe(1);
   });
 
   test("a handshake with an invalid Host header gets 400", async () => {

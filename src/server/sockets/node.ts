@@ -13,9 +13,9 @@ import { loadNodeServer } from "../../lib/node_server.ts";
 import { readCertificate } from "../../lib/tls_node.ts";
 import { utf8Length } from "../../lib/utf8_length.ts";
 import type { AdapterServer, ExchangeSettings, ListenSettings } from "../contract.ts";
-import { errorBody } from "../errors.ts";
+import { errorBody, errorResponse } from "../errors.ts";
 import { serverTls, watchCertificate } from "./certificate.ts";
-import { exchange, notAHandshake, type TcpEnd } from "./exchange.ts";
+import { exchange, failureResponse, notAHandshake, type TcpEnd } from "./exchange.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
@@ -43,6 +43,9 @@ const KEEP_ALIVE_MS = 75_000;
 const PIPELINED_MAX = 100;
 /** The maximum number of headers in a request. On Deno, building `Headers` takes quadratic time. */
 const HEADERS_MAX = 200;
+const TOO_MANY_HEADERS = errorBody("too-large", `a request may have at most ${HEADERS_MAX} headers`);
+/** Closes the connection after a response, so that the rest of the request is not read. */
+const CLOSES = { connection: "close" };
 
 /** Answers the requests and handshakes of a `node:http` server. */
 export interface NodeHandlers {
@@ -108,7 +111,15 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
 
   const request = getRequestListener(async (request, env) => {
     const { incoming, outgoing } = env as HttpBindings;
-    const upload = request.body === null ? undefined : new Upload(request, request.body, settings.clock);
+    if (!URL.canParse(request.url)) return invalidUrl();
+    const upload = request.body === null
+      ? undefined
+      : new Upload(request, request.body, settings.clock, () => closeAfter(outgoing, incoming.socket));
+    // A GET or HEAD has no `Upload`. If it has a chunked body anyway, `node:http` would discard the chunks at
+    // full speed to keep the connection open.
+    if (upload === undefined && "transfer-encoding" in incoming.headers) {
+      outgoing.setHeader("connection", "close");
+    }
     outgoing.once("finish", () => void upload?.discard());
     const path = pathOf(incoming.url ?? "");
     const end = endOf(incoming.socket);
@@ -119,7 +130,8 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     // upgraded. `exchange()` has already counted the client as connected, so this call removes it from the
     // count.
     if (answer.kind === "upgrade") sockets.abandon(answer.upgrade);
-    return outgoing.shouldKeepAlive || upload === undefined ? response : await upload.last(response);
+    if (outgoing.shouldKeepAlive || upload === undefined) return response;
+    return await upload.last(response).catch((thrown) => failureResponse(settings, thrown));
   }, {
     overrideGlobalObjects: false,
     // With `autoCleanupIncoming`, @hono/node-server would close the connection if the client took more than
@@ -127,6 +139,8 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     autoCleanupIncoming: false,
     // The host in `Request.url` for requests without a Host header (HTTP/1.0).
     hostname: "localhost",
+    // Called if no `Request` can be built. `exchange()` catches the errors of the request handler.
+    errorHandler: invalidUrl,
   });
 
   return {
@@ -136,8 +150,9 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       unanswered.set(socket, count);
       if (count > PIPELINED_MAX) return void socket.destroy();
       outgoing.once("finish", () => unanswered.set(socket, (unanswered.get(socket) ?? 1) - 1));
-      if (hasTooManyHeaders(incoming)) outgoing.writeHead(431, { connection: "close" }).end();
-      else void request(incoming, outgoing);
+      if (!hasTooManyHeaders(incoming)) return void request(incoming, outgoing);
+      outgoing.writeHead(431, { ...CLOSES, "content-type": "application/json" });
+      outgoing.end(JSON.stringify(TOO_MANY_HEADERS));
     },
     upgrade(incoming, stream, head) {
       stream.on("error", destroyThis);
@@ -146,7 +161,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       const refusal = settings.refuse?.(path, incoming.headers["sec-websocket-protocol"]);
       if (refusal !== undefined) return void tcp.end(refusalText(refusal)).destroySoon();
       if (hasTooManyHeaders(incoming)) {
-        return void answerWith(new Response(null, { status: 431 }), incoming, tcp);
+        return void answerWith(Response.json(TOO_MANY_HEADERS, { status: 431 }), incoming, tcp);
       }
       const handshake = requestOf(incoming);
       if (handshake === undefined) return void answerWith(notAHandshake(), incoming, tcp);
@@ -215,6 +230,16 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
       force.cancel();
     },
   };
+}
+
+/** Closes the connection as soon as the response has been sent. */
+function closeAfter(outgoing: ServerResponse, tcp: TcpSocket): void {
+  if (outgoing.writableFinished) tcp.destroy();
+  else outgoing.once("finish", () => tcp.destroy());
+}
+
+function invalidUrl(): Response {
+  return errorResponse(400, "bad-request", "the URL or the Host header is invalid", CLOSES);
 }
 
 function hasTooManyHeaders({ rawHeaders }: IncomingMessage): boolean {

@@ -6,6 +6,12 @@ import { FlotillaError } from "../../lib/errors.ts";
  * rest of the body.
  */
 const PAUSE_MS_MAX = 1_000;
+/**
+ * The budget for discarding a body, in chunks. Every `BYTES_PER_CHUNK` bytes refill the budget by one chunk.
+ * Without a budget, a long body in one-byte chunks would block the event loop for seconds.
+ */
+const FREE_CHUNKS = 4_096;
+const BYTES_PER_CHUNK = 512;
 
 /**
  * Reads the body of a request to its end, even if the request handler does not. Many HTTP clients send the
@@ -19,13 +25,19 @@ export class Upload {
   readonly request: Request;
   readonly #read: () => Promise<{ readonly done: boolean; readonly value?: Uint8Array | undefined }>;
   readonly #clock: Clock;
+  readonly #onGiveUp: (() => void) | undefined;
   #discarded: Promise<void> | undefined;
   #readByHandler = false;
 
-  constructor(request: Request, body: ReadableStream<Uint8Array>, clock: Clock) {
+  /**
+   * `onGiveUp` is called if the body has too many chunks to discard. The connection must then close after the
+   * response.
+   */
+  constructor(request: Request, body: ReadableStream<Uint8Array>, clock: Clock, onGiveUp?: () => void) {
     const reader = body.getReader();
     this.#read = () => reader.read();
     this.#clock = clock;
+    this.#onGiveUp = onGiveUp;
     const { url, method, headers, signal } = request;
     const forHandler = new ReadableStream<Uint8Array>({
       pull: async (controller) => {
@@ -47,14 +59,19 @@ export class Upload {
   }
 
   /**
-   * Reads the rest of the body and drops it. Resolves at the end of the body, or when the client has paused
-   * for a second.
+   * Reads the rest of the body and drops it. Resolves at the end of the body, when the client has paused
+   * for a second, or when the body turns out to have too many chunks.
    */
   discard(): Promise<void> {
     return this.#discarded ??= new Promise((resolve) => {
       let pause = this.#clock.timer(PAUSE_MS_MAX, resolve);
       const readOn = async (): Promise<void> => {
-        while (!(await this.#read()).done) {
+        let chunksLeft = FREE_CHUNKS;
+        while (true) {
+          const { value } = await this.#read();
+          if (value === undefined) return;
+          chunksLeft = Math.min(FREE_CHUNKS, chunksLeft + value.byteLength / BYTES_PER_CHUNK) - 1;
+          if (chunksLeft < 0) return this.#onGiveUp?.();
           pause.cancel();
           pause = this.#clock.timer(PAUSE_MS_MAX, resolve);
         }
