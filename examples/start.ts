@@ -138,7 +138,7 @@ async function show(): Promise<void> {
     () => demo.forgot(victim, others),
   );
   console.log(`  they noticed after ${noticeMs.toFixed(0)} ms`);
-  const { outcome } = await first.send(victim.clientId, "are you there?");
+  const { outcome } = await (others[0] as DemoNode).send(victim.clientId, "are you there?");
   console.log(`  a message to its client: ${outcome}`);
   expect(outcome === "not-found", "a message to a client that is gone ends in not-found");
   await meet(others);

@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import type { ClusterView, Member, Outcome, Published } from "../mod.ts";
 
 export type Runtime = "deno" | "bun" | "node";
-export const RUNTIMES: readonly Runtime[] = ["deno", "bun", "node"];
+export const RUNTIMES: readonly Runtime[] = ["bun", "deno", "node"];
 
 /** The channel to which the clients of all nodes are subscribed. */
 export const ROOM = "room";
