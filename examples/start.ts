@@ -41,8 +41,13 @@ if (!Number.isSafeInteger(STREAM_BYTES) || STREAM_BYTES < 1) {
   process.exit(2);
 }
 const demo = new Demo(values.block?.split(",") ?? []);
-process.on("SIGINT", () => void demo.stop().then(() => process.exit(0)));
-process.on("SIGTERM", () => void demo.stop().then(() => process.exit(0)));
+let isInterrupted = false;
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+  process.on(signal, () => {
+    isInterrupted = true;
+    void demo.stop().then(() => process.exit(0));
+  });
+}
 
 try {
   await show();
@@ -57,8 +62,11 @@ try {
     await new Promise(() => {});
   }
 } catch (thrown) {
-  console.error(`\nThis did not hold: ${thrown instanceof Error ? thrown.message : thrown}`);
-  process.exitCode = 1;
+  // After a signal, the current check fails only because the nodes are stopping.
+  if (!isInterrupted) {
+    console.error(`\nThis did not hold: ${thrown instanceof Error ? thrown.message : thrown}`);
+    process.exitCode = 1;
+  }
 } finally {
   if (values.once || process.exitCode === 1) await demo.stop();
 }

@@ -68,6 +68,8 @@ export class DemoNode {
       stdio: ["ignore", "pipe", "pipe"],
       env: { ...process.env, ...(blocked === undefined ? {} : { BLOCKED_NODE: blocked }) },
     });
+    // Kills the node even if the demonstration crashes, or is interrupted while the node is starting.
+    process.once("exit", () => child.kill("SIGKILL"));
     let output = "";
     await new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {

@@ -1,7 +1,9 @@
 import { describe, expect, test } from "bun:test";
-import { runChild } from "../support/child.ts";
+import process from "node:process";
+import { runChild, startChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
 import { scale } from "../support/scale.ts";
+import { until } from "../support/until.ts";
 
 /** The timeout for `npm start`. A normal run takes about half a minute on two idle processors. */
 const LIMIT_MS = 160_000;
@@ -23,4 +25,19 @@ describe("npm start", () => {
     expect(output).toContain("This did not hold: every node is up for every other");
     expect(code).toBe(1);
   }, LIMIT_MS);
+
+  test.each(["SIGINT", "SIGHUP"])(
+    "npm start stops its nodes and reports no failure if it gets %s",
+    async (signal) => {
+      await using demo = startChild(...commandFor("node", `${ROOT}/examples/start.ts`, []));
+      await demo.waitFor(/one cluster after/);
+      process.kill(demo.pid, signal);
+      const { output } = await demo.ended();
+      expect(output).not.toContain("This did not hold");
+      for (const [url] of output.matchAll(/http:\S+/g)) {
+        await until(`${url} has stopped`, () => fetch(url).then(() => false, () => true));
+      }
+    },
+    LIMIT_MS,
+  );
 });
