@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import type { ClusterView, Member, Outcome, Published } from "../mod.ts";
 
 export type Runtime = "deno" | "bun" | "node";
-export const RUNTIMES: readonly Runtime[] = ["deno", "bun", "node"];
+export const RUNTIMES: readonly Runtime[] = ["bun", "deno", "node"];
 
 /** The channel to which the clients of all nodes are subscribed. */
 export const ROOM = "room";
@@ -68,6 +68,8 @@ export class DemoNode {
       stdio: ["ignore", "pipe", "pipe"],
       env: { ...process.env, ...(blocked === undefined ? {} : { BLOCKED_NODE: blocked }) },
     });
+    // Kills the node even if the demonstration crashes, or is interrupted while the node is starting.
+    process.once("exit", () => child.kill("SIGKILL"));
     let output = "";
     await new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {
