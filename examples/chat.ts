@@ -5,7 +5,8 @@
  *     node examples/chat.ts 8081       a second server, at http://127.0.0.1:8081
  *
  * All servers share the same rooms. When a server stops, its users reconnect to another one. To chat as a
- * second user, open the page in a private window. The page is `chat.html`.
+ * second user, open the page in a private window. The page is `chat.html`. A server warns about each port in
+ * `PORTS` on which no server runs, and works without it.
  */
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
@@ -23,7 +24,8 @@ const SECRET = process.env["SECRET"] ?? "replace this text before others can rea
 
 const cluster = createCluster({
   nodeId: `server-${port}`,
-  nodes: [`ws://127.0.0.1:${PORTS[0]}`], // here the servers find each other
+  nodes: PORTS.map((each) => `ws://127.0.0.1:${each}`), // here the servers find each other
+  raft: false, // a chat needs no leader and no shared state
   secret: SECRET,
   channels: { "room:*": { presence: true } }, // the pages learn who joins and leaves a room
 });
@@ -68,6 +70,9 @@ const server = createServer(async ({ method, url, headers }, response) => {
     else if (connections.length > 0) response.writeHead(409);
     else response.setHeader("set-cookie", await cookieFor(name));
     response.end();
+  } else if (headers.host === `localhost:${port}`) {
+    // The sockets connect to 127.0.0.1, where a cookie for localhost would not be sent.
+    response.writeHead(302, { location: `http://127.0.0.1:${port}` }).end();
   } else if (url === "/me") {
     response.end(JSON.stringify({ me: await userOf(headers.cookie), urls }));
   } else if (url === "/client.js") {

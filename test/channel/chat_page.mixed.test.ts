@@ -140,6 +140,18 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await page.context().close();
   }, PATIENCE_MS);
 
+  test("a server finds the others while the first server is down, and also works as localhost", async () => {
+    const port = await freePort();
+    const env = { PORTS: `${await freePort()} ${new URL(urls[1] as string).port} ${port}` };
+    const server = startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [`${port}`]), { env });
+    servers.push(server);
+    await server.waitFor(/Open/);
+    const eve = await signIn("eve", `http://localhost:${port}`);
+    await write(eve, "hello from a new server");
+    await shows(bob, "hello from a new server");
+    await eve.page.context().close();
+  }, PATIENCE_MS);
+
   test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
