@@ -28,6 +28,7 @@ import { Expiry } from "./expiry.ts";
 import { Replies } from "./replies.ts";
 import type { Identity, RouteOptions, ServedCluster } from "./serving.ts";
 import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
+import { decoded } from "./sockets/plain_path.ts";
 import { isLonger, tooLongReason } from "./sockets/server_socket.ts";
 import { Turns } from "./turns.ts";
 import {
@@ -188,6 +189,13 @@ function admit(
     return NO_EVENTS;
   }
   const { url, isSdk, remote, messageBytesMax } = arrival;
+  // SDK clients subscribe to channels by sending requests. Other clients list their channels in the URL.
+  const names = isSdk ? [] : channelsIn(url);
+  if (names === undefined) {
+    cluster.serving.countRejection("bad-request");
+    socket.close(CLOSE.unauthorized, "cannot use a channel: its name must be percent-encoded UTF-8");
+    return NO_EVENTS;
+  }
   const endpoint = new URL(url).pathname;
   const requestUrl = isSdk ? undefined : urlToRepeat(url);
   const { connectionId, ownId, identity } = admission;
@@ -213,8 +221,6 @@ function admit(
     ownId,
     tags,
   }, client);
-  // SDK clients subscribe to channels by sending requests. Other clients list their channels in the URL.
-  const names = isSdk ? [] : new URL(url).searchParams.getAll("channel");
   if (names.length > 0 || identity.channels !== undefined) client.enter(names);
   return new ClientEvents(client);
 }
@@ -467,4 +473,15 @@ class Client implements ConnectionSink {
  */
 function urlToRepeat(url: string): string | undefined {
   return [...new URL(url).searchParams.keys()].some((name) => name !== "id") ? url : undefined;
+}
+
+/**
+ * Returns the channels that `url` names, or undefined if a name is not percent-encoded UTF-8. The URL parser
+ * replaces invalid bytes with U+FFFD, which would turn `caf%E9` and `caf%E8` into the same channel.
+ */
+function channelsIn(url: string): string[] | undefined {
+  const { search, searchParams } = new URL(url);
+  const isMalformed = search.slice(1).split("&")
+    .some((parameter) => parameter.startsWith("channel=") && decoded(parameter) === undefined);
+  return isMalformed ? undefined : searchParams.getAll("channel");
 }

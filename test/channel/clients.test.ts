@@ -290,6 +290,22 @@ describe("clients without the SDK in channels", () => {
     expect([code, reason]).toEqual([4001, 'cannot subscribe to channel "secret": you may not do this']);
   });
 
+  test.each(["caf%E9", "%ED%A0%80"])(
+    "a client is closed with 4001 if a channel in its URL is not UTF-8: %s",
+    async (name) => {
+      decide = () => true;
+      const { code, reason } = await (await plain(a, `channel=${name}`)).closed;
+      expect([code, reason]).toEqual([4001, "cannot use a channel: its name must be percent-encoded UTF-8"]);
+    },
+  );
+
+  test("a channel in a URL may contain U+FFFD, even if another parameter is not UTF-8", async () => {
+    decide = () => true;
+    const client = await plain(a, "channel=%EF%BF%BD&other=%E9");
+    await until("the subscription", async () => (await b.cluster.channel("\ufffd").members()).length === 1);
+    client.socket.close();
+  });
+
   const manyChannels = Array.from({ length: 1_000 }, (_, index) => `channel=${index}`).join("&");
 
   test("the node serves others while it subscribes a client to 1,000 channels of its URL", async () => {
