@@ -1,5 +1,4 @@
 import { personOf } from "../client_protocol.ts";
-import type { Clock, Timer } from "../lib/clock.ts";
 import type { Member } from "./contract.ts";
 
 /** A user with all their connections, or a connection that has no user. */
@@ -10,21 +9,12 @@ interface Person {
    */
   member: Member;
   connections: number;
-  /** The time at which this person's grace period ends, in `Clock.now()` milliseconds. */
-  awaitedUntil: number;
-  /** The timer that emits `leave` when the grace period ends. Set only while the person has no connection. */
-  absence: Timer | undefined;
 }
 
 interface Place {
   /** The key in `#people` of the person to whom the connection belongs. */
   readonly person: string;
   readonly member: Member;
-  /**
-   * The time at which the connection's node went silent, in `Clock.now()` milliseconds. Undefined unless that
-   * node has failed.
-   */
-  lostAt?: number;
 }
 
 /**
@@ -33,23 +23,22 @@ interface Place {
  * without a connection.
  */
 export class Attendance {
-  readonly #clock: Clock;
-  readonly #leaveDelayMs: number;
+  readonly #hasGracePeriod: (member: Member) => boolean;
   readonly #emit: (event: "join" | "leave", member: Member) => void;
   readonly #people = new Map<string, Person>();
   /** The connections in the channel, by connectionId. */
   readonly #places = new Map<string, Place>();
 
-  /** `present` lists the channel's initial members. `emit` is not called for them. */
+  /** `present` and `awaited` list the connected and disconnected initial members. They cause no `join`. */
   constructor(
-    clock: Clock,
-    leaveDelayMs: number,
     present: Iterable<Member>,
+    awaited: Iterable<Member>,
+    hasGracePeriod: (member: Member) => boolean,
     emit: (event: "join" | "leave", member: Member) => void,
   ) {
-    this.#clock = clock;
-    this.#leaveDelayMs = leaveDelayMs;
+    this.#hasGracePeriod = hasGracePeriod;
     this.#emit = emit;
+    for (const member of awaited) this.#people.set(personOf(member), { member, connections: 0 });
     for (const member of present) this.#came(member);
   }
 
@@ -62,55 +51,34 @@ export class Attendance {
     if (this.#came(member) && isNews) this.#emit("join", member);
   }
 
-  /**
-   * Must be called when a connection is no longer in the channel. `isFinal` is true if the connection was
-   * explicitly removed and is not expected to reconnect.
-   */
-  absent(connectionId: string, isFinal: boolean): void {
+  /** Must be called when a connection is no longer in the channel, after any grace period has started. */
+  absent(connectionId: string): void {
     const place = this.#places.get(connectionId);
     const person = place && this.#people.get(place.person);
     if (place === undefined || person === undefined) return;
     this.#places.delete(connectionId);
-    const now = this.#clock.now();
-    // If the connection's node failed, the grace period counts from when that node went silent. Another
-    // connection of this person may have closed since then, so keep the later deadline.
-    const lostAt = place.lostAt ?? now;
-    if (!isFinal) person.awaitedUntil = Math.max(person.awaitedUntil, lostAt + this.#leaveDelayMs);
-    if (--person.connections > 0) return;
+    person.connections--;
     person.member = place.member;
-    const leave = (): void => {
-      this.#people.delete(place.person);
-      this.#emit("leave", person.member);
-    };
-    const delayMs = Math.round(person.awaitedUntil - now);
-    if (isFinal || delayMs <= 0) leave();
-    else person.absence = this.#clock.timer(delayMs, leave);
+    if (!this.#hasGracePeriod(place.member)) this.leaveIfDisconnected(place.member);
   }
 
-  /**
-   * Records that a node failed at `lostAt`. The grace period of the node's current connections starts at that
-   * time. Connections that the node accepts after a restart are not affected. Call this before calling
-   * `absent()` for the lost connections.
-   */
-  nodeLost(nodeId: string, lostAt: number): void {
-    for (const place of this.#places.values()) if (place.member.nodeId === nodeId) place.lostAt ??= lostAt;
+  /** Emits `leave` unless the person still has a connection. Must be called when a grace period expires. */
+  leaveIfDisconnected(member: Member): void {
+    const person = this.#people.get(personOf(member));
+    if (person?.connections !== 0) return;
+    this.#people.delete(personOf(member));
+    this.#emit("leave", person.member);
   }
 
   /** Returns the disconnected members who are still in their grace period. */
   awaited(): Member[] {
     const people = [...this.#people.values()];
-    return people.filter(({ absence }) => absence !== undefined).map(({ member }) => member);
+    return people.filter(({ connections }) => connections === 0).map(({ member }) => member);
   }
 
   /** Returns a connection's details, or undefined once `absent()` has been called for it. */
   memberOf(connectionId: string): Member | undefined {
     return this.#places.get(connectionId)?.member;
-  }
-
-  stop(): void {
-    for (const { absence } of this.#people.values()) absence?.cancel();
-    this.#people.clear();
-    this.#places.clear();
   }
 
   /**
@@ -121,16 +89,14 @@ export class Attendance {
     const key = personOf(member);
     const earlier = this.#places.get(connectionId)?.person;
     // If a different user has taken over this connectionId, removes the previous user's connection.
-    if (earlier !== undefined && earlier !== key) this.absent(connectionId, true);
+    if (earlier !== undefined && earlier !== key) this.absent(connectionId);
     const person = this.#people.get(key);
     this.#places.set(connectionId, { person: key, member });
     if (person === undefined) {
-      this.#people.set(key, { member, connections: 1, awaitedUntil: -Infinity, absence: undefined });
+      this.#people.set(key, { member, connections: 1 });
       return true;
     }
     if (earlier !== key) person.connections++;
-    person.absence?.cancel();
-    person.absence = undefined;
     return false;
   }
 }

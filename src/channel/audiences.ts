@@ -76,7 +76,12 @@ export class Audiences {
     this.#subscriptions = new Subscriptions(this.#subscriptionClaims, clock);
     this.#replication = new Replication(SUBSCRIPTIONS_PORT, this.#subscriptionClaims, clock, logger);
     this.#memberClaims = claims();
-    this.#presence = new Presence(this.#memberClaims, clock, (nodeId) => this.#isLearning(nodeId));
+    this.#presence = new Presence(
+      this.#memberClaims,
+      clock,
+      (nodeId) => this.#isLearning(nodeId),
+      (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
+    );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
     const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
@@ -94,7 +99,8 @@ export class Audiences {
         // prevent false `leave` events for those clients.
         if (reason === "stopping") this.#presence.stop();
         if (reason === "timeout" || reason === "restarted") {
-          this.#presence.nodeLost(session.nodeId, silentMs);
+          const owner = this.#memberReplication.receiverOf(session)?.owner;
+          if (owner !== undefined) this.#presence.nodeLost(owner, silentMs);
           partitions.lost(session);
         }
         this.#memberReplication.down(session);
@@ -173,11 +179,10 @@ export class Audiences {
 
   /** Returns an object for listing and watching a channel's members, or undefined if `presence` is off. */
   presenceOf(channel: string): ChannelPresence | undefined {
-    const { presence = false, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT } = this.#optionsOf(channel);
-    if (!presence) return undefined;
+    if (this.#optionsOf(channel).presence !== true) return undefined;
     return {
       members: () => this.#presence.members(channel),
-      watch: (listener) => this.#presence.watch(channel, leaveDelayMs, listener),
+      watch: (listener) => this.#presence.watch(channel, listener),
     };
   }
 

@@ -101,8 +101,8 @@ export interface Channel {
    * node that has subscribers, and skips nodes that time out. Rejects with `backpressure` if a node is
    * too overloaded to answer, and with `not-running` if this node shuts down during the query.
    *
-   * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, but only if this process or
-   * one of its clients listens for `join` or `leave` in this channel.
+   * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, unless its user has
+   * another connection in the channel.
    */
   members(): Promise<Member[]>;
   /**

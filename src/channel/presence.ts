@@ -1,9 +1,12 @@
+import { personOf } from "../client_protocol.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Claims } from "../replica/claims.ts";
 import { NONE } from "../replica/id_index.ts";
+import type { Owner } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
+import { GracePeriods } from "./grace_periods.ts";
 import type { Subscription } from "./subscriptions.ts";
 
 /**
@@ -32,6 +35,10 @@ export class Presence {
   readonly #claims: Claims;
   readonly #clock: Clock;
   readonly #isLearning: (nodeId: string) => boolean;
+  readonly #leaveDelayMsOf: (channel: string) => number;
+  readonly #gracePeriods: GracePeriods;
+  /** The time at which each failed node went silent, in `Clock.now()` milliseconds. */
+  readonly #lostAt = new WeakMap<Owner, number>();
   /** The members' keys in the `claims` table, by channel. */
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
@@ -43,10 +50,19 @@ export class Presence {
   #lastHandle = 0;
 
   /** While `isLearning(nodeId)` returns true, the members on that node cause no `join` events. */
-  constructor(claims: Claims, clock: Clock, isLearning: (nodeId: string) => boolean) {
+  constructor(
+    claims: Claims,
+    clock: Clock,
+    isLearning: (nodeId: string) => boolean,
+    leaveDelayMsOf: (channel: string) => number,
+  ) {
     this.#claims = claims;
     this.#clock = clock;
     this.#isLearning = isLearning;
+    this.#leaveDelayMsOf = leaveDelayMsOf;
+    this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
+      this.#watches.get(channel)?.attendance.leaveIfDisconnected(member);
+    });
     claims.onChange((id) => this.#changed(id));
   }
 
@@ -67,13 +83,18 @@ export class Presence {
   }
 
   /**
-   * Returns the members of a channel. While the channel has `join` or `leave` listeners, the list includes
-   * disconnected members whose grace period (`leaveDelayMs`) is still running. No `join` event fires when
-   * such a member reconnects, so if the list omitted the member, the caller would never learn of it.
+   * Returns the members of a channel, including disconnected members whose grace period (`leaveDelayMs`) is
+   * still running. No `join` event fires when such a member reconnects, so if the list omitted the member,
+   * the caller would never learn of it.
    */
   members(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
-    const members = attendance?.awaited() ?? [];
+    const connected = this.#connected(channel, attendance);
+    return (attendance?.awaited() ?? this.#gracePeriods.awaited(channel, connected)).concat(connected);
+  }
+
+  #connected(channel: string, attendance?: Attendance): Member[] {
+    const members: Member[] = [];
     for (const id of this.#members.get(channel) ?? []) {
       // Just after a node dies, neither `#member()` nor `awaited()` returns that node's members. `memberOf()`
       // supplies them until `awaited()` catches up, in a later turn of the event loop.
@@ -87,33 +108,34 @@ export class Presence {
    * Calls `listener` when a member joins or leaves the channel. `listener` runs in the middle of the update,
    * so it must not call application code synchronously.
    */
-  watch(channel: string, leaveDelayMs: number, listener: PresenceListener): Unsubscribe {
+  watch(channel: string, listener: PresenceListener): Unsubscribe {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const attendance = new Attendance(this.#clock, leaveDelayMs, this.members(channel), (event, member) => {
+      const connected = this.#connected(channel);
+      const awaited = this.#gracePeriods.awaited(channel, connected);
+      const hasGracePeriod = (member: Member): boolean => this.#gracePeriods.has(channel, member);
+      const attendance = new Attendance(connected, awaited, hasGracePeriod, (event, member) => {
         for (const each of listeners) this.#claims.guard(event, () => each(event, member));
       });
       this.#watches.set(channel, watch = { attendance, listeners });
     }
-    const { attendance, listeners } = watch;
+    const { listeners } = watch;
     listeners.add(listener);
     return () => {
       if (!listeners.delete(listener) || listeners.size > 0) return;
-      attendance.stop();
       this.#watches.delete(channel);
     };
   }
 
   /** Must be called when a node has timed out or crashed, after `silentMs` of silence. */
-  nodeLost(nodeId: string, silentMs: number): void {
-    const lostAt = this.#clock.now() - silentMs;
-    for (const { attendance } of this.#watches.values()) attendance.nodeLost(nodeId, lostAt);
+  nodeLost(owner: Owner, silentMs: number): void {
+    this.#lostAt.set(owner, this.#clock.now() - silentMs);
   }
 
   /** Stops calling the current listeners. Idempotent. */
   stop(): void {
-    for (const { attendance } of this.#watches.values()) attendance.stop();
+    this.#gracePeriods.stop();
     this.#watches.clear();
   }
 
@@ -129,20 +151,42 @@ export class Presence {
     const changed = isMember ? withId(members, id) : withoutId(members, id);
     if (changed === undefined) this.#members.delete(channel);
     else if (changed !== members) this.#members.set(channel, changed);
+    this.#updateGracePeriod(channel, id, slot === NONE);
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
     if (member !== undefined) attendance.present(member, !this.#isLearning(member.nodeId));
-    else attendance.absent(connectionIdIn(id), slot !== NONE);
+    else attendance.absent(connectionIdIn(id));
+  }
+
+  /**
+   * Starts a grace period if the entry `id` has just been deleted. Cancels the grace period if the entry was
+   * overwritten with `LEFT` or with another user.
+   */
+  #updateGracePeriod(channel: string, id: string, isDeleted: boolean): void {
+    const previous = this.#claims.table.previousWinner;
+    if (previous?.id !== id || previous.value === LEFT) return;
+    const member = decodeMember(id, previous.owner, previous.value);
+    if (isDeleted) {
+      const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
+      return this.#gracePeriods.start(channel, member, lostAt + this.#leaveDelayMsOf(channel));
+    }
+    const current = this.#member(id);
+    const isSamePerson = current !== undefined && personOf(current) === personOf(member);
+    if (!isSamePerson) this.#gracePeriods.cancel(channel, member);
   }
 
   #member(id: string): Member | undefined {
     const { table } = this.#claims;
     const slot = table.winner(id);
     if (slot === NONE || table.valueAt(slot) === LEFT) return undefined;
-    const [userId, joinedAt, info] = JSON.parse(table.valueAt(slot)) as [string | null, number, unknown];
-    return { connectionId: connectionIdIn(id), userId, info, nodeId: table.ownerAt(slot).nodeId, joinedAt };
+    return decodeMember(id, table.ownerAt(slot), table.valueAt(slot));
   }
+}
+
+function decodeMember(id: string, { nodeId }: Owner, value: string): Member {
+  const [userId, joinedAt, info] = JSON.parse(value) as [string | null, number, unknown];
+  return { connectionId: connectionIdIn(id), userId, info, nodeId, joinedAt };
 }
 
 /**

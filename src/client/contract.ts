@@ -257,6 +257,8 @@ export interface ClientChannel {
    * Resolves with all subscribed connections. Rejects with `unauthorized` if the client may not see them, and
    * with `backpressure` if a node is too overloaded to answer. Also rejects like `FlotillaClient.request()`,
    * for example with `node-lost` if the client reconnects to another node before the list arrives.
+   *
+   * In a channel with `presence`, a disconnected user stays in the list for `leaveDelayMs`.
    */
   members(): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;

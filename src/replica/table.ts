@@ -63,6 +63,11 @@ const GENERATIONS_MAX = 65_535;
 const SLOTS_AT_FIRST = 256;
 
 export class ClaimTable {
+  /**
+   * The claim that was the winner on the most recently changed id, before that change. Undefined if the id had
+   * no claim. Lets a change listener read a claim that has just been removed.
+   */
+  previousWinner: { readonly id: string; readonly owner: Owner; readonly value: string } | undefined;
   /** Maps an id to the slot of its strongest claim, which is the claim with the latest stamp. */
   readonly #heads: IdIndex;
   /** Maps a slot to the slot of the next weaker claim on the same id. */
@@ -72,6 +77,8 @@ export class ClaimTable {
    * generation sets its element in this array to `undefined`.
    */
   readonly #generations: (Generation | undefined)[] = [];
+  /** The owner of each generation, by index. Unlike `#generations`, also covers dropped generations. */
+  readonly #owners: Owner[] = [];
   readonly #freeGenerations: number[] = [];
   /**
    * The indexes in `#generations` of dropped generations. They cannot be reused yet, because slots may still
@@ -116,6 +123,7 @@ export class ClaimTable {
     const index = this.#freeGenerations.pop() ?? this.#generations.length;
     const generation: Generation = { index, owner, digest: emptyDigest() };
     this.#generations[index] = generation;
+    this.#owners[index] = owner;
     if (this.#recount) this.#recount.digests[index] = undefined;
     owner.generations.push(generation);
   }
@@ -173,7 +181,7 @@ export class ClaimTable {
   }
 
   ownerAt(slot: number): Owner {
-    return (this.#generationAt(slot) as Generation).owner;
+    return this.#owners[this.#generationOf[slot] as number] as Owner;
   }
 
   handleAt(slot: number): number {
@@ -242,6 +250,7 @@ export class ClaimTable {
     const head = this.#heads.find(id);
     const slot = this.#take(id, generation, handle, stamp, value);
     if (head === NONE) {
+      this.previousWinner = undefined;
       this.#heads.set(id, slot);
       return true;
     }
@@ -331,6 +340,7 @@ export class ClaimTable {
    * @param added the slot of a claim to insert, or NONE
    */
   #rebuild(id: string, head: number, removed: Owner | undefined, added: number): void {
+    this.previousWinner = { id, owner: this.ownerAt(head), value: this.valueAt(head) };
     const claims = added === NONE ? [] : [added];
     const freed: number[] = [];
     for (let slot = head, next = NONE; slot !== NONE; slot = next) {

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
+import { Attendance } from "../../src/channel/attendance.ts";
 import { decodeToClient, KIND } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
@@ -568,6 +569,48 @@ describe("members", () => {
     expect(await room.members()).toMatchObject([{ connectionId: "bob", nodeId: "b" }]);
   });
 
+  test.each(["their connections close", "their node shuts down", "the previous listener stops"])(
+    "a new listener gets no `join` for returning users, and `leave` for the others, after %s",
+    async (cause) => {
+      await using it = await world(ROOMS);
+      const { sim, a, b } = it;
+      const room = b.cluster.channel("room:1");
+      const stop = cause === "the previous listener stops" ? room.on("join", () => {}) : undefined;
+      for (const userId of ["ann", "bob"]) {
+        a.connect(userId, Infinity, { userId });
+        await sim.settle(room.add(userId));
+      }
+      if (cause === "their node shuts down") await sim.settle(a.cluster.shutdown({ force: true }));
+      else for (const id of ["ann", "bob"]) a.cluster.unregisterConnection(id);
+      await sim.clock.advance(3_000);
+      stop?.();
+      const listed = await room.members();
+      const events: string[] = [];
+      room.on("join", ({ userId }) => events.push(`join ${userId}`));
+      room.on("leave", ({ userId }) => events.push(`leave ${userId}`));
+      b.connect("back", Infinity, { userId: "ann" });
+      await sim.settle(room.add("back"));
+      await sim.clock.advance(2_100);
+      expect(events).toEqual(["leave bob"]);
+      expect(listed.map(({ userId }) => userId)).toEqual(["ann", "bob"]);
+    },
+  );
+
+  test("without listeners, members() lists a reconnected user once, and not at all after remove()", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    const room = b.cluster.channel("room:1");
+    a.connect("old", Infinity, { userId: "ann" });
+    await sim.settle(room.add("old"));
+    a.cluster.unregisterConnection("old");
+    a.connect("new", Infinity, { userId: "ann" });
+    await sim.settle(room.add("new"));
+    expect(await room.members()).toMatchObject([{ connectionId: "new" }]);
+    await sim.settle(room.remove("new"));
+    await sim.clock.advance(100);
+    expect(await room.members()).toEqual([]);
+  });
+
   test("a user's leaveDelayMs starts when the last connection closes, not when an earlier connection's node fails", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
@@ -676,9 +719,17 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
-    // `eve` has disconnected. If the node were still tracking joins and leaves, it would keep listing her
-    // until `leaveDelayMs` has passed.
-    expect(await room.members()).toEqual([]);
+    // Tracking without listeners has no visible effect, so the test counts the calls.
+    const { present } = Attendance.prototype;
+    let tracked = 0;
+    Attendance.prototype.present = () => void tracked++;
+    try {
+      a.connect("bob");
+      await sim.settle(room.add("bob"));
+    } finally {
+      Attendance.prototype.present = present;
+    }
+    expect(tracked).toBe(0);
   });
 
   test("listeners get `join` before `leave`, even if the first `join` listener unregisters the connection", async () => {
@@ -747,6 +798,7 @@ describe("members", () => {
     await sim.clock.advance(6_500);
     expect(left).toEqual(["bob"]);
     expect(await room.members()).toEqual([]);
+    expect(await it.b.cluster.channel("room:1").members()).toEqual([]);
   });
 
   test("a node's crash and quick restart do not change when leaveDelayMs expires", async () => {

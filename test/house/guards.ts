@@ -628,16 +628,16 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a user leaves although another page of the user is still open",
     file: "src/channel/attendance.ts",
-    guard: "if (--person.connections > 0) return;",
-    instead: "",
+    guard: "if (person?.connections !== 0) return;",
+    instead: "if (person === undefined) return;",
     testFile: "test/channel/channels.test.ts",
     testName: "a channel reports one `join` and one `leave` for a user with two connections",
   },
   {
     harm: "a user who reconnects at once leaves and joins again",
     file: "src/channel/attendance.ts",
-    guard: "if (isFinal || delayMs <= 0) leave();",
-    instead: "if (true) leave();",
+    guard: "if (!this.#hasGracePeriod(place.member))",
+    instead: "if (true)",
     testFile: "test/channel/channels.test.ts",
     testName:
       "a member that reconnects to another node within 5 s is reported neither as leaving nor as joining",

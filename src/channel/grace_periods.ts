@@ -1,0 +1,74 @@
+import { personOf } from "../client_protocol.ts";
+import type { Clock } from "../lib/clock.ts";
+import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import type { Member } from "./contract.ts";
+
+interface GracePeriod {
+  readonly channel: string;
+  /** The connection that the person has lost. */
+  readonly member: Member;
+}
+
+/**
+ * Remembers the people (see `personOf()`) who lost a connection less than `leaveDelayMs` ago. Covers channels
+ * without listeners too: when a node shuts down, its listening clients move to other nodes, and those nodes
+ * must already know who else is about to reconnect.
+ */
+export class GracePeriods {
+  readonly #clock: Clock;
+  readonly #deadlines: Deadlines<GracePeriod>;
+  /** By channel, and then by person. */
+  readonly #running = new Map<string, Map<string, Deadline<GracePeriod>>>();
+  #stopped = false;
+
+  constructor(clock: Clock, onExpired: (channel: string, member: Member) => void) {
+    this.#clock = clock;
+    this.#deadlines = new Deadlines(clock, ({ channel, member }) => {
+      this.cancel(channel, member);
+      onExpired(channel, member);
+    });
+  }
+
+  /**
+   * Starts a grace period that ends at `until`, in `Clock.now()` milliseconds. If the person already has one,
+   * keeps the period that ends later.
+   */
+  start(channel: string, member: Member, until: number): void {
+    if (this.#stopped || until <= this.#clock.now()) return;
+    const people = this.#running.get(channel) ?? new Map<string, Deadline<GracePeriod>>();
+    const earlier = people.get(personOf(member));
+    if (earlier !== undefined) {
+      if (earlier.at > until) return;
+      this.#deadlines.cancel(earlier);
+    }
+    people.set(personOf(member), this.#deadlines.add({ channel, member }, until));
+    this.#running.set(channel, people);
+  }
+
+  cancel(channel: string, member: Member): void {
+    const people = this.#running.get(channel);
+    const deadline = people?.get(personOf(member));
+    if (people === undefined || deadline === undefined) return;
+    this.#deadlines.cancel(deadline);
+    people.delete(personOf(member));
+    if (people.size === 0) this.#running.delete(channel);
+  }
+
+  has(channel: string, member: Member): boolean {
+    return this.#running.get(channel)?.has(personOf(member)) === true;
+  }
+
+  /** Returns the lost connection of each person who has a grace period and no connection in `connected`. */
+  awaited(channel: string, connected: readonly Member[]): Member[] {
+    if (!this.#running.has(channel)) return [];
+    const people = new Map(this.#running.get(channel));
+    for (const member of connected) people.delete(personOf(member));
+    return [...people.values()].flatMap(({ item }) => item?.member ?? []);
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#deadlines.stop();
+    this.#running.clear();
+  }
+}
