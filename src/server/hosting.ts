@@ -7,7 +7,7 @@ import { clientSettings } from "./listen.ts";
 import type { ServedCluster } from "./serving.ts";
 import { type BunUpgrader, upgradeRequest } from "./sockets/bun_sockets.ts";
 import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
-import { exchange, notAHandshake, type TcpEnd, type WantedUpgrade } from "./sockets/exchange.ts";
+import { exchange, invalidUrl, notAHandshake, type TcpEnd, type WantedUpgrade } from "./sockets/exchange.ts";
 import { OpenSockets } from "./sockets/open_sockets.ts";
 import { pathOf } from "./sockets/plain_path.ts";
 import { openStandard } from "./sockets/standard_sockets.ts";
@@ -76,6 +76,8 @@ export function hosting(
     const host = requestContext(c) === undefined ? hostOf(c) : undefined;
     if (host === undefined) return await next();
     const request = c.req.raw;
+    // The base is for requests without a Host header, whose URL is only a path on Bun.
+    if (!URL.canParse(request.url, "http://localhost")) return void (c.res = invalidUrl());
     const usesTls = request.url.startsWith("https:");
     const { limiter, sockets } = await (opening ??= open(host, usesTls));
     const fetch = async (_request: Request, { flotilla }: ServerEnv): Promise<Response> => {

@@ -181,6 +181,18 @@ test("an app on the runtime's native HTTP server accepts clients through flotill
   expect(await (await get("/")).text()).toBe("application");
 });
 
+test.each(["a:99999", "["])(
+  "the runtime's own server answers a handshake for the host %s with 400",
+  async (host) => {
+    const server = await serveApp(flotillaRoutes(cluster, options), cluster, options, { attach, bunSockets });
+    ends.push(() => server.close());
+    const client = await RawClient.connect(server.port, "/ws", { host });
+    ends.push(() => client.destroy());
+    await until("the server has answered", () => client.head !== "");
+    expect(client.status).toBe(400);
+  },
+);
+
 test("clients that the runtime's own server could not upgrade do not count as connected", async () => {
   cluster.clock = fasterClock(10);
   let calls = 0;

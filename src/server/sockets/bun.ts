@@ -12,7 +12,7 @@ import { errorResponse } from "../errors.ts";
 import { type ServerTls, serverTls, watchCertificate } from "./certificate.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom } from "./descriptors.ts";
-import { closingResponse, exchange, failureResponse, notAHandshake } from "./exchange.ts";
+import { closingResponse, exchange, failureResponse, invalidUrl, notAHandshake } from "./exchange.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { decoded, SEGMENTS_MAX } from "./plain_path.ts";
 import { RequestBursts } from "./request_bursts.ts";
@@ -72,9 +72,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
         if (pause !== undefined) await pause;
         if (isClosing) return closingResponse();
         const request = given.url.startsWith("/") ? withHost(given) : given;
-        if (!URL.canParse(request.url)) {
-          return errorResponse(400, "bad-request", "the Host header is invalid");
-        }
+        if (!URL.canParse(request.url)) return invalidUrl();
         const path = sentPath(request.url, given.params);
         const refusal = refusalOf(settings, request, path);
         if (refusal !== undefined) {

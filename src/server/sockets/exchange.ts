@@ -185,6 +185,11 @@ export function notAHandshake(): Response {
   );
 }
 
+/** Returns the response to a request whose URL cannot be parsed. The rest of the request is not read. */
+export function invalidUrl(): Response {
+  return errorResponse(400, "bad-request", "the URL or the Host header is invalid", { connection: "close" });
+}
+
 function ambiguousPath(): Response {
   return errorResponse(
     400,

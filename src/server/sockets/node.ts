@@ -13,9 +13,9 @@ import { loadNodeServer } from "../../lib/node_server.ts";
 import { readCertificate } from "../../lib/tls_node.ts";
 import { utf8Length } from "../../lib/utf8_length.ts";
 import type { AdapterServer, ExchangeSettings, ListenSettings } from "../contract.ts";
-import { errorBody, errorResponse } from "../errors.ts";
+import { errorBody } from "../errors.ts";
 import { serverTls, watchCertificate } from "./certificate.ts";
-import { exchange, failureResponse, notAHandshake, type TcpEnd } from "./exchange.ts";
+import { exchange, failureResponse, invalidUrl, notAHandshake, type TcpEnd } from "./exchange.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
@@ -44,8 +44,6 @@ const PIPELINED_MAX = 100;
 /** The maximum number of headers in a request. On Deno, building `Headers` takes quadratic time. */
 const HEADERS_MAX = 200;
 const TOO_MANY_HEADERS = errorBody("too-large", `a request may have at most ${HEADERS_MAX} headers`);
-/** Closes the connection after a response, so that the rest of the request is not read. */
-const CLOSES = { connection: "close" };
 
 /** Answers the requests and handshakes of a `node:http` server. */
 export interface NodeHandlers {
@@ -151,7 +149,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       if (count > PIPELINED_MAX) return void socket.destroy();
       outgoing.once("finish", () => unanswered.set(socket, (unanswered.get(socket) ?? 1) - 1));
       if (!hasTooManyHeaders(incoming)) return void request(incoming, outgoing);
-      outgoing.writeHead(431, { ...CLOSES, "content-type": "application/json" });
+      outgoing.writeHead(431, { connection: "close", "content-type": "application/json" });
       outgoing.end(JSON.stringify(TOO_MANY_HEADERS));
     },
     upgrade(incoming, stream, head) {
@@ -236,10 +234,6 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
 function closeAfter(outgoing: ServerResponse, tcp: TcpSocket): void {
   if (outgoing.writableFinished) tcp.destroy();
   else outgoing.once("finish", () => tcp.destroy());
-}
-
-function invalidUrl(): Response {
-  return errorResponse(400, "bad-request", "the URL or the Host header is invalid", CLOSES);
 }
 
 function hasTooManyHeaders({ rawHeaders }: IncomingMessage): boolean {
