@@ -160,7 +160,7 @@ export interface ClusterOptions {
   readonly clientBytesMax?: number | undefined;
   /**
    * The maximum number of message bytes queued for one client. Default 1 MiB. A burst within one turn of the
-   * event loop may queue up to 16 MiB despite this limit.
+   * event loop may queue up to 16 MiB despite this limit, or one message of any permitted size on top of it.
    */
   readonly outboxBytesMax?: number | undefined;
   /**

@@ -103,6 +103,8 @@ interface Entry {
 interface Burst {
   readonly from: number;
   to: number;
+  /** The weight at which the burst is full. A very long message raises it above `BURST_BYTES_MAX`. */
+  weightMax: number;
   /**
    * Whether this burst began in the current turn of the event loop. Always false with `slowConsumer: "wait"`.
    */
@@ -203,7 +205,8 @@ export class Outbox implements Consumer {
 
   /**
    * Whether the outbox has no room for another message. The outbox is full if at least `outboxBytesMax` bytes
-   * are queued, or if `BURST_BYTES_MAX` bytes were queued in the current turn of the event loop.
+   * are queued, or if `BURST_BYTES_MAX` bytes were queued in the current turn of the event loop. However long a
+   * single message is, it leaves room for `outboxBytesMax` more bytes in its turn.
    *
    * The following do not count towards `outboxBytesMax`:
    * - The messages of the current turn. Node and Deno report them as buffered until the next turn, even if
@@ -217,7 +220,7 @@ export class Outbox implements Consumer {
     const [burst, long] = [this.#burst, this.#long];
     let waiting = this.#weight - this.#leftOf(long);
     if (burst?.current === true) {
-      if (burst.to - burst.from >= BURST_BYTES_MAX) return true;
+      if (burst.to - burst.from >= burst.weightMax) return true;
       if (burst !== long) waiting -= this.#leftOf(burst);
     }
     return waiting >= outboxBytesMax;
@@ -265,7 +268,7 @@ export class Outbox implements Consumer {
     this.#heldBytes += heldBytes;
     this.#totalHeldBytes += heldBytes;
     if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
-    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst();
+    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst(weight);
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
@@ -500,17 +503,20 @@ export class Outbox implements Consumer {
    * Adds the message that was just accepted to `#burst`, which groups the messages of one turn of the event
    * loop.
    */
-  #extendBurst(): void {
+  #extendBurst(weight: number): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
       // Normally, a burst is exempt from `outboxBytesMax` until its turn ends (see `full`). The policy
       // `slowConsumer: "wait"` needs no exemption, because it retries messages that do not fit.
       const current = this.options.slowConsumer !== "wait";
-      const begun: Burst = { from: Math.max(this.#settledWeight, burst?.to ?? 0), to: 0, current };
+      const from = Math.max(this.#settledWeight, burst?.to ?? 0);
+      const begun: Burst = { from, to: 0, weightMax: BURST_BYTES_MAX, current };
       if (current) this.#clock.timer(0, () => void (begun.current = false));
       this.#burst = burst = begun;
     }
     burst.to = this.#acceptedWeight;
+    // Messages from another node queue up behind a long one, and then arrive in the same turn as its end.
+    burst.weightMax = Math.max(burst.weightMax, weight + this.options.outboxBytesMax);
   }
 
   get #settledWeight(): number {

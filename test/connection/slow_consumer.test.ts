@@ -111,6 +111,17 @@ describe("a burst of messages in one turn", () => {
     expect(fixture.outcomes).toEqual([undefined, undefined]);
   });
 
+  test.each([16, 20])(
+    "a message of %d MiB leaves room for outboxBytesMax more bytes in its turn",
+    (mebibytes) => {
+      const fixture = new Fixture(0, options);
+      for (const bytes of [mebibytes * 1_048_576, 500, 500]) fixture.send("x".repeat(bytes));
+      expect(fixture.sink.closedWith).toBe(undefined);
+      fixture.send("too much");
+      expect(fixture.sink.closedWith?.code).toBe(4008);
+    },
+  );
+
   test("a client counts as too slow after a burst of more than 16 MiB", () => {
     const fixture = new Fixture(0, options);
     const long = "x".repeat(4 * 1_048_576);
