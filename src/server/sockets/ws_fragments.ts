@@ -9,6 +9,16 @@ import { Deque } from "../../lib/deque.ts";
  */
 export const FRAGMENT_BYTES = 262_144;
 
+/** The text that was encoded last in this turn of the event loop. */
+let latest: { readonly text: string; readonly bytes: Bytes } | undefined;
+
+/** Encodes a text once for all sockets that get it in a row. Do not modify the result. */
+function sharedUtf8(text: string): Bytes {
+  if (latest === undefined) queueMicrotask(() => void (latest = undefined));
+  if (latest?.text !== text) latest = { text, bytes: utf8(text) };
+  return latest.bytes;
+}
+
 /** Sends a long message in fragments. Messages that are sent in the meantime wait here for their turn. */
 export class Fragments {
   readonly #webSocket: WebSocket;
@@ -27,7 +37,7 @@ export class Fragments {
   }
 
   add(data: string | Bytes): void {
-    const bytes = typeof data === "string" ? utf8(data) : compactBytes(data);
+    const bytes = typeof data === "string" ? sharedUtf8(data) : compactBytes(data);
     this.#messages.pushBack({ bytes, binary: typeof data !== "string" });
     this.bytes += bytes.byteLength;
     if (this.#messages.size === 1) this.#next();
