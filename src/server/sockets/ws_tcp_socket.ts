@@ -60,8 +60,7 @@ class TcpWsSocket extends WsSocket {
       this.tcp.cork();
       this.#shared.corks.add(this);
     }
-    const { frames } = this.#shared;
-    const frame = this.#hasBacklog ? frames.compactOf(data) : frames.of(data);
+    const frame = this.#shared.frames.of(data, this.#hasBacklog);
     // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `tcp`
     // synchronously.
     if (frame === undefined) this.webSocket.send(data, written);
@@ -99,37 +98,46 @@ class TcpWsSocket extends WsSocket {
 /** Binary messages above this size bypass `Frames`, which would have to copy them. */
 const FRAMED_BYTES_MAX = 16_384;
 
+interface Framed {
+  readonly data: string | Bytes;
+  frame: Bytes;
+}
+
 /**
  * Encodes messages as WebSocket frames. The ws package would do this again for each socket that gets the same
  * message, and would write the header and the payload separately.
  */
 class Frames {
-  #data: string | Bytes | undefined = undefined;
-  #frame: Bytes | undefined = undefined;
-
-  /** Returns the frame of a message. Returns undefined if the ws package should encode it. */
-  of(data: string | Bytes): Bytes | undefined {
-    if (data === this.#data) return this.#frame;
-    if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX) return undefined;
-    this.#data = data;
-    return this.#frame = frameOf(data);
-  }
+  /** The cache has two entries, because a publication has one form for SDK clients and one for plain clients. */
+  #latest: Framed | undefined = undefined;
+  #previous: Framed | undefined = undefined;
 
   /**
-   * Like `of()`, for a frame that may stay queued for a long time. Copies a short frame out of Node's buffer
-   * pool, because a view into the pool would keep up to 64 KiB in memory.
+   * Returns the frame of a message. Returns undefined if the ws package should encode it.
+   *
+   * If the frame `mayStayQueued`, copies it out of Node's buffer pool, because a view into the pool would keep
+   * up to 64 KiB in memory.
    */
-  compactOf(data: string | Bytes): Bytes | undefined {
-    const frame = this.of(data);
-    return frame === undefined ? undefined : this.#frame = compactBytes(frame);
+  of(data: string | Bytes, mayStayQueued: boolean): Bytes | undefined {
+    if (typeof data !== "string" && data.byteLength > FRAMED_BYTES_MAX) return undefined;
+    const framed = this.#framed(data);
+    if (mayStayQueued) framed.frame = compactBytes(framed.frame);
+    return framed.frame;
   }
 
   /**
-   * Clears the cached frame. Must be called before a socket is flushed: after the flush, the sender may
+   * Clears the cache. Must be called before a socket is flushed: after the flush, the sender may
    * refill the same array, and the cache would return a stale frame for it.
    */
   forget(): void {
-    this.#data = this.#frame = undefined;
+    this.#latest = this.#previous = undefined;
+  }
+
+  #framed(data: string | Bytes): Framed {
+    if (this.#latest?.data === data) return this.#latest;
+    if (this.#previous?.data === data) return this.#previous;
+    this.#previous = this.#latest;
+    return this.#latest = { data, frame: frameOf(data) };
   }
 }
 
