@@ -81,6 +81,18 @@ describe("a server of node:http", () => {
     expect(heard).toEqual(lengths);
   });
 
+  test("attach() holds back the messages of one turn to write them together, and sends them before a close", async () => {
+    const client = await rawClient(await attached());
+    const sink = cluster.connections.get("alice")?.sink;
+    for (const text of ["a", "b", "c"]) sink?.send(text);
+    expect(sink?.bufferedBytes).toBeGreaterThan(0);
+    await until("the batch has arrived", () => client.frames.length === 3 && sink?.bufferedBytes === 0);
+    sink?.send("d");
+    sink?.close(1000, "");
+    await until("the close frame has arrived", () => client.frames.at(-1)?.opcode === OPCODE.close);
+    expect(client.frames.length).toBe(5);
+  });
+
   test("attach() buffers the messages for a client that does not read, and sends them later", async () => {
     const client = await rawClient(await attached());
     client.pause();

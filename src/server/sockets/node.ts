@@ -23,7 +23,8 @@ import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { pathOf } from "./plain_path.ts";
 import { RequestBursts } from "./request_bursts.ts";
 import { Upload } from "./upload.ts";
-import { BunWsSocket, type WsSocket } from "./ws_socket.ts";
+import { BunWsSocket } from "./ws_bun_socket.ts";
+import type { WsSocket } from "./ws_socket.ts";
 import { tcpSockets } from "./ws_tcp_socket.ts";
 
 /**

@@ -64,17 +64,16 @@ export abstract class WsSocket implements RawSocket {
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
-    // After a TCP reset, the ws package still reports an open socket for a while, and may still deliver
-    // hundreds of messages. The answers to them are dropped here, because the ws package would create an
-    // error with a stack for each answer.
-    if (this.tcp.destroyed || this.webSocket.readyState !== this.webSocket.OPEN) return false;
+    if (!this.isOpen) return false;
     if (this.#fragments !== undefined || data.length > FRAGMENT_BYTES) {
+      // The long message must not overtake messages that are held back.
+      this.uncork();
       this.#fragments ??= this.#newFragments();
       this.#fragments.add(data);
       return true;
     }
     this.#unwritten++;
-    this.write(data, this.#written);
+    this.write(data);
     return true;
   }
 
@@ -101,8 +100,18 @@ export abstract class WsSocket implements RawSocket {
     this.webSocket.resume();
   }
 
+  abstract uncork(): void;
+
+  /**
+   * Whether messages can be sent. After a TCP reset, the ws package still reports an open socket for a while,
+   * and may deliver hundreds of messages. It would create an error with a stack for each answer to them.
+   */
+  protected get isOpen(): boolean {
+    return !this.tcp.destroyed && this.webSocket.readyState === this.webSocket.OPEN;
+  }
+
   /** Sends a message in one frame. Calls `written` when the kernel has taken the frame. */
-  protected abstract write(data: string | Bytes, written: () => void): void;
+  protected abstract write(data: string | Bytes): void;
 
   /** Reports incoming traffic to `socket`, for its rate limits and its heartbeat timeout. */
   protected abstract watchInput(socket: ServerSocket, wanted: WantedUpgrade): void;
@@ -116,7 +125,7 @@ export abstract class WsSocket implements RawSocket {
   /**
    * The write callback of each message. Calls `drained()` once for all messages that were written together.
    */
-  #written = (): void => {
+  protected readonly written = (): void => {
     this.#unwritten--;
     if (this.#draining) return;
     if (this.#unwritten === 0) return this.#drained();
@@ -126,22 +135,4 @@ export abstract class WsSocket implements RawSocket {
       this.#drained();
     });
   };
-}
-
-/**
- * A socket on Bun. Bun replaces the ws package with native code that bypasses the TCP socket of `node:http`.
- * Frames written to that socket would be reordered or lost.
- */
-export class BunWsSocket extends WsSocket {
-  protected override write(data: string | Bytes, written: () => void): void {
-    this.webSocket.send(data, written);
-  }
-
-  protected override watchInput(socket: ServerSocket): void {
-    const count = (data: Buffer): void => socket.arrived(1, data.length);
-    const heard = (): void => socket.heard();
-    this.webSocket.on("message", count).on("ping", count).on("pong", count);
-    this.webSocket.on("ping", () => socket.pinged());
-    this.webSocket.on("ping", heard).on("pong", heard);
-  }
 }

@@ -46,14 +46,14 @@ class TcpWsSocket extends WsSocket {
     this.#shared = shared;
   }
 
-  uncork(): void {
+  override uncork(): void {
     if (!this.#corked) return;
     this.#corked = false;
     this.#shared.frames.forget();
     this.tcp.uncork();
   }
 
-  protected override write(data: string | Bytes, written: () => void): void {
+  protected override write(data: string | Bytes): void {
     if (!this.#corked) {
       this.#corked = true;
       this.#hasBacklog = this.tcp.writableLength > 0;
@@ -63,8 +63,8 @@ class TcpWsSocket extends WsSocket {
     const frame = this.#shared.frames.of(data, this.#hasBacklog);
     // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `tcp`
     // synchronously.
-    if (frame === undefined) this.webSocket.send(data, written);
-    else this.tcp.write(frame, written);
+    if (frame === undefined) this.webSocket.send(data, this.written);
+    else this.tcp.write(frame, this.written);
   }
 
   protected override watchInput(socket: ServerSocket, wanted: WantedUpgrade): void {

@@ -1,0 +1,61 @@
+import type { Buffer } from "node:buffer";
+import type { WebSocket } from "ws";
+import type { Bytes } from "../../lib/bytes.ts";
+import { Corks } from "./corks.ts";
+import type { ServerSocket } from "./server_socket.ts";
+import { WsSocket } from "./ws_socket.ts";
+
+const corks = new Corks(queueMicrotask);
+
+/**
+ * A socket of the ws package on Bun. Bun replaces that package with native code that bypasses the TCP socket of
+ * `node:http`. Frames written to that socket would be reordered or lost, and corking it has no effect.
+ */
+export class BunWsSocket extends WsSocket {
+  readonly #native = nativeOf(this.webSocket);
+  /** The messages to send in one system call at the end of this turn of the event loop. */
+  readonly #held: (string | Bytes)[] = [];
+  #heldBytes = 0;
+
+  override get bufferedBytes(): number {
+    return super.bufferedBytes + this.#heldBytes;
+  }
+
+  override uncork(): void {
+    // If the socket has closed, the messages stay in `bufferedBytes`, so that they are not reported as sent.
+    if (this.#held.length === 0 || !this.isOpen) return;
+    this.#heldBytes = 0;
+    this.#native?.cork(() => {
+      for (const data of this.#held.splice(0)) this.webSocket.send(data, this.written);
+    });
+  }
+
+  protected override write(data: string | Bytes): void {
+    if (this.#native === undefined) return this.webSocket.send(data, this.written);
+    if (this.#held.push(data) === 1) corks.add(this);
+    // A UTF-16 unit takes at most three bytes in UTF-8.
+    this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
+  }
+
+  protected override watchInput(socket: ServerSocket): void {
+    const count = (data: Buffer): void => socket.arrived(1, data.length);
+    const heard = (): void => socket.heard();
+    this.webSocket.on("message", count).on("ping", count).on("pong", count);
+    this.webSocket.on("ping", () => socket.pinged());
+    this.webSocket.on("ping", heard).on("pong", heard);
+  }
+}
+
+interface NativeSocket {
+  cork(send: () => void): unknown;
+}
+
+/**
+ * Returns the native socket behind `webSocket`. Bun keeps it under an undocumented symbol. If a version of Bun
+ * lacks that symbol, this function returns undefined, and messages are sent one by one.
+ */
+function nativeOf(webSocket: WebSocket): NativeSocket | undefined {
+  const key = Object.getOwnPropertySymbols(webSocket).find(({ description }) => description === "kNative");
+  const native = key && Reflect.get(webSocket, key) as NativeSocket | undefined;
+  return typeof native?.cork === "function" ? native : undefined;
+}
