@@ -96,8 +96,7 @@ export class Presence {
   #connected(channel: string, attendance?: Attendance): Member[] {
     const members: Member[] = [];
     for (const id of this.#members.get(channel) ?? []) {
-      // Just after a node dies, neither `#member()` nor `awaited()` returns that node's members. `memberOf()`
-      // supplies them until `awaited()` catches up, in a later turn of the event loop.
+      // `memberOf()` supplies a member that has moved, while its old node's `LEFT` entry hides the new entry.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
@@ -151,7 +150,7 @@ export class Presence {
     const changed = isMember ? withId(members, id) : withoutId(members, id);
     if (changed === undefined) this.#members.delete(channel);
     else if (changed !== members) this.#members.set(channel, changed);
-    this.#updateGracePeriod(channel, id, slot === NONE);
+    this.#updateGracePeriod(channel, id);
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
@@ -160,14 +159,15 @@ export class Presence {
   }
 
   /**
-   * Starts a grace period if the entry `id` has just been deleted. Cancels the grace period if the entry was
-   * overwritten with `LEFT` or with another user.
+   * Starts a grace period if the previous claim on `id` is gone. Another claim may remain, but that claim may
+   * belong to a crashed node. Cancels the grace period if the previous claim was overridden by `LEFT` or by
+   * another user.
    */
-  #updateGracePeriod(channel: string, id: string, isDeleted: boolean): void {
+  #updateGracePeriod(channel: string, id: string): void {
     const previous = this.#claims.table.previousWinner;
     if (previous?.id !== id || previous.value === LEFT) return;
     const member = decodeMember(id, previous.owner, previous.value);
-    if (isDeleted) {
+    if (this.#claims.table.claim(previous.owner, id) === NONE) {
       const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
       return this.#gracePeriods.start(channel, member, lostAt + this.#leaveDelayMsOf(channel));
     }
@@ -176,9 +176,10 @@ export class Presence {
     if (!isSamePerson) this.#gracePeriods.cancel(channel, member);
   }
 
+  /** Also returns a lost node's member until `#changed()` has started the member's grace period. */
   #member(id: string): Member | undefined {
     const { table } = this.#claims;
-    const slot = table.winner(id);
+    const slot = table.reportedWinner(id);
     if (slot === NONE || table.valueAt(slot) === LEFT) return undefined;
     return decodeMember(id, table.ownerAt(slot), table.valueAt(slot));
   }

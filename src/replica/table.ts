@@ -168,6 +168,11 @@ export class ClaimTable {
     return slot;
   }
 
+  /** Like `winner()`, but still returns a dropped winner until the table has reported the change. */
+  reportedWinner(id: string): number {
+    return this.#heads.find(id);
+  }
+
   /** Returns the slot of `owner`'s claim on `id`, or NONE. The claim need not be the winner. */
   claim(owner: Owner, id: string): number {
     let slot = this.#heads.find(id);

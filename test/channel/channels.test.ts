@@ -596,6 +596,50 @@ describe("members", () => {
     },
   );
 
+  test("a first listener that starts during `nodedown` knows the members of the lost node", async () => {
+    await using it = await world({ channels: { room: { presence: true, leaveDelayMs: 10_000 } } });
+    const { sim, a, b } = it;
+    const room = b.cluster.channel("room");
+    for (const userId of ["ann", "bob"]) {
+      a.connect(userId, Infinity, { userId });
+      await sim.settle(room.add(userId));
+    }
+    const events: string[] = [];
+    const { promise: listing, resolve } = Promise.withResolvers();
+    const stop = b.cluster.on("nodedown", () => {
+      stop();
+      room.on("join", ({ userId }) => events.push(`join ${userId}`));
+      room.on("leave", ({ userId }) => events.push(`leave ${userId}`));
+      resolve(room.members());
+    });
+    sim.hub.partition([["a"]]);
+    const listed = await sim.settle(listing);
+    b.connect("back", Infinity, { userId: "ann" });
+    await sim.settle(room.add("back"));
+    await sim.clock.advance(10_000);
+    expect(events).toEqual(["leave bob"]);
+    expect(listed).toMatchObject([{ userId: "ann" }, { userId: "bob" }]);
+  });
+
+  test("a member gets the full leaveDelayMs even if a crashed node still claims the same connectionId", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b, c } = it;
+    const left: string[] = [];
+    c.cluster.channel("room:1").on("leave", ({ connectionId }) => left.push(connectionId));
+    a.connect("bob");
+    await sim.settle(a.cluster.channel("room:1").add("bob"));
+    sim.hub.partition([["a"]]);
+    b.connect("bob");
+    const adding = b.cluster.channel("room:1").add("bob");
+    await sim.clock.advance(3_000);
+    b.cluster.unregisterConnection("bob");
+    await sim.clock.advance(4_900);
+    expect(left).toEqual([]);
+    await sim.clock.advance(200);
+    expect(left).toEqual(["bob"]);
+    await adding;
+  });
+
   test("without listeners, members() lists a reconnected user once, and not at all after remove()", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
