@@ -3,7 +3,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Claims } from "../replica/claims.ts";
 import { NONE } from "../replica/id_index.ts";
-import type { Owner } from "../replica/table.ts";
+import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import { GracePeriods } from "./grace_periods.ts";
@@ -63,7 +63,7 @@ export class Presence {
     this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
       this.#watches.get(channel)?.attendance.leaveIfDisconnected(member);
     });
-    claims.onChange((id) => this.#changed(id));
+    claims.onChange((change) => this.#changed(change));
   }
 
   /** Announces one of this node's connections as a member, or updates the member's `info`. */
@@ -138,7 +138,8 @@ export class Presence {
     this.#watches.clear();
   }
 
-  #changed(id: string): void {
+  #changed(change: WinnerChange): void {
+    const { id } = change;
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
@@ -150,7 +151,7 @@ export class Presence {
     const changed = isMember ? withId(members, id) : withoutId(members, id);
     if (changed === undefined) this.#members.delete(channel);
     else if (changed !== members) this.#members.set(channel, changed);
-    this.#updateGracePeriod(channel, id);
+    this.#updateGracePeriod(channel, change);
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
@@ -163,9 +164,8 @@ export class Presence {
    * belong to a crashed node. Cancels the grace period if the previous claim was overridden by `LEFT` or by
    * another user.
    */
-  #updateGracePeriod(channel: string, id: string): void {
-    const previous = this.#claims.table.previousWinner;
-    if (previous?.id !== id || previous.value === LEFT) return;
+  #updateGracePeriod(channel: string, { id, previous }: WinnerChange): void {
+    if (previous === undefined || previous.value === LEFT) return;
     const member = decodeMember(id, previous.owner, previous.value);
     if (this.#claims.table.claim(previous.owner, id) === NONE) {
       const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();

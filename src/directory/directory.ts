@@ -237,7 +237,7 @@ export class Directory implements LinkService {
    * later turns of the event loop.
    */
   onRouteChange(listener: (connectionId: string) => void): Unsubscribe {
-    return this.#claims.onChange(listener);
+    return this.#claims.onChange(({ id }) => listener(id));
   }
 
   // --- Health ---

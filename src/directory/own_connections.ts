@@ -26,7 +26,7 @@ export class OwnConnections {
     this.#lost = lost;
     // This must be the first listener of the table. It removes a local connection whose id another node has
     // taken over, so that later listeners no longer see that connection.
-    claims.onChange((connectionId) => {
+    claims.onChange(({ id: connectionId }) => {
       if (claims.table.contested(connectionId)) this.#concede(connectionId);
     });
   }

@@ -43,7 +43,7 @@ export class Resolver {
     this.#replication = replication;
     this.#questions = new Questions(clock, options, stats);
     this.#requests = new Requests(clock, QUESTIONS_MAX);
-    claims.onChange((connectionId) => {
+    claims.onChange(({ id: connectionId }) => {
       if (!this.#questions.idle && claims.table.winner(connectionId) !== NONE) {
         this.#questions.known(connectionId);
       }

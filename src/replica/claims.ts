@@ -6,7 +6,7 @@ import { NONE } from "./id_index.ts";
 import { ChangeLog } from "./log.ts";
 import { SWEEP_SLOTS_PER_TURN, VERIFY_SLOTS_PER_CALL } from "./options.ts";
 import { HybridClock, STAMP_MAX } from "./stamp.ts";
-import { ClaimTable, type Owner } from "./table.ts";
+import { ClaimTable, type Owner, type WinnerChange } from "./table.ts";
 import type { OwnerState } from "./wire.ts";
 
 export interface ClaimsOptions {
@@ -34,7 +34,7 @@ export class Claims {
   readonly log: ChangeLog = new ChangeLog();
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #listeners = new Set<(id: string) => void>();
+  readonly #listeners = new Set<(change: WinnerChange) => void>();
   #sweeping: Timer | undefined;
 
   constructor({ nodeId, clock, logger, seed, clockSkewMaxMs }: ClaimsOptions) {
@@ -58,30 +58,30 @@ export class Claims {
     // The new claim needs a higher stamp than the current winner. `stamps.next()` does not guarantee that,
     // because `stamps.observe()` ignores stamps that are too far in the future.
     if (winner !== NONE) stamp = Math.min(STAMP_MAX, Math.max(stamp, table.stampAt(winner) + 1));
-    table.put(self, id, handle, stamp, value);
+    const change = table.put(self, id, handle, stamp, value) ?? { id, previous: undefined };
     this.log.put(id, handle, stamp, value);
     // A new claim normally wins, because it gets a higher stamp than the current winner. At STAMP_MAX the
     // stamps may tie, so the new claim may lose at once. The listeners then run in a microtask, so that the
     // caller does not learn of the loss before `put()` has returned.
-    if (stamp === STAMP_MAX) queueMicrotask(() => this.changed(id));
-    else this.changed(id);
+    if (stamp === STAMP_MAX) queueMicrotask(() => this.changed(change));
+    else this.changed(change);
   }
 
   /** Withdraws this node's claim on `id`. */
   remove(id: string): void {
-    const changed = this.table.remove(this.self, id);
+    const change = this.table.remove(this.self, id);
     this.log.remove(id);
-    if (changed) this.changed(id);
+    if (change !== undefined) this.changed(change);
   }
 
-  /** Calls `listener` with an id whenever the winning claim on that id is added, changed or removed. */
-  onChange(listener: (id: string) => void): Unsubscribe {
+  /** Calls `listener` whenever the winning claim on an id is added, changed or removed. */
+  onChange(listener: (change: WinnerChange) => void): Unsubscribe {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
-  changed(id: string): void {
-    for (const listener of this.#listeners) this.guard("onChange", () => listener(id));
+  changed(change: WinnerChange): void {
+    for (const listener of this.#listeners) this.guard("onChange", () => listener(change));
   }
 
   /**
@@ -106,7 +106,7 @@ export class Claims {
   sweepLater(): void {
     this.#sweeping ??= this.#clock.timer(0, () => {
       this.#sweeping = undefined;
-      if (!this.table.sweep(SWEEP_SLOTS_PER_TURN, (id) => this.changed(id))) this.sweepLater();
+      if (!this.table.sweep(SWEEP_SLOTS_PER_TURN, (change) => this.changed(change))) this.sweepLater();
     });
   }
 

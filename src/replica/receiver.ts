@@ -48,7 +48,13 @@ export class ClaimReceiver {
   /** Stores one of the peer's claims in the table. */
   put({ id, handle, stamp, value }: Claim): void {
     this.#claims.stamps.observe(stamp);
-    if (this.#claims.table.put(this.owner, id, handle, stamp, value)) this.#claims.changed(id);
+    const change = this.#claims.table.put(this.owner, id, handle, stamp, value);
+    if (change !== undefined) this.#claims.changed(change);
+  }
+
+  #remove(id: string): void {
+    const change = this.#claims.table.remove(this.owner, id);
+    if (change !== undefined) this.#claims.changed(change);
   }
 
   changes(first: number, changes: readonly Change[]): void {
@@ -57,7 +63,7 @@ export class ClaimReceiver {
     }
     for (const change of changes) {
       if (change.kind === "put") this.put(change.claim);
-      else if (this.#claims.table.remove(this.owner, change.id)) this.#claims.changed(change.id);
+      else this.#remove(change.id);
     }
     this.#number += changes.length;
     this.#confirmIfApplied();

@@ -32,6 +32,13 @@ export interface Owner {
   readonly generations: Generation[];
 }
 
+/** Reports that the winning claim on an id was added, replaced or removed. */
+export interface WinnerChange {
+  readonly id: string;
+  /** The winner before the change, even if it had been dropped. Undefined if the id had no claim. */
+  readonly previous: { readonly owner: Owner; readonly value: string } | undefined;
+}
+
 interface Generation {
   readonly index: number;
   readonly owner: Owner;
@@ -63,11 +70,6 @@ const GENERATIONS_MAX = 65_535;
 const SLOTS_AT_FIRST = 256;
 
 export class ClaimTable {
-  /**
-   * The claim that was the winner on the most recently changed id, before that change. Undefined if the id had
-   * no claim. Lets a change listener read a claim that has just been removed.
-   */
-  previousWinner: { readonly id: string; readonly owner: Owner; readonly value: string } | undefined;
   /** Maps an id to the slot of its strongest claim, which is the claim with the latest stamp. */
   readonly #heads: IdIndex;
   /** Maps a slot to the slot of the next weaker claim on the same id. */
@@ -246,42 +248,42 @@ export class ClaimTable {
   }
 
   /**
-   * Stores `owner`'s claim on `id`, replacing any earlier claim by `owner` on that id. Returns true if the
-   * winning claim on `id` now has a different owner or handle.
+   * Stores `owner`'s claim on `id`, replacing any earlier claim by `owner` on that id. Returns a change if
+   * the winning claim on `id` now has a different owner or handle.
    */
-  put(owner: Owner, id: string, handle: number, stamp: number, value = ""): boolean {
+  put(owner: Owner, id: string, handle: number, stamp: number, value = ""): WinnerChange | undefined {
     const generation = owner.generations.at(-1);
-    if (generation === undefined) return false;
+    if (generation === undefined) return undefined;
     const head = this.#heads.find(id);
     const slot = this.#take(id, generation, handle, stamp, value);
     if (head === NONE) {
-      this.previousWinner = undefined;
       this.#heads.set(id, slot);
-      return true;
+      return { id, previous: undefined };
     }
     // If the previous winner was dropped, always report a change, because listeners still believe that the
     // dropped claim is the winner.
     const isDropped = this.#generationAt(head) === undefined;
     const before = isDropped ? undefined : { owner: this.ownerAt(head), handle: this.handleAt(head) };
-    this.#rebuild(id, head, owner, slot);
+    const change = this.#rebuild(id, head, owner, slot);
     const after = this.winner(id);
-    return this.ownerAt(after) !== before?.owner || this.handleAt(after) !== before.handle;
+    const isSame = this.ownerAt(after) === before?.owner && this.handleAt(after) === before.handle;
+    return isSame ? undefined : change;
   }
 
-  /** Removes the claim of `owner` on `id`. Returns whether the winner changed. */
-  remove(owner: Owner, id: string): boolean {
+  /** Removes the claim of `owner` on `id`. Returns a change if the winner has changed. */
+  remove(owner: Owner, id: string): WinnerChange | undefined {
     const head = this.#heads.find(id);
-    if (head === NONE) return false;
+    if (head === NONE) return undefined;
     const winner = this.#generationAt(head)?.owner;
-    this.#rebuild(id, head, owner, NONE);
-    return winner === undefined || winner === owner;
+    const change = this.#rebuild(id, head, owner, NONE);
+    return winner === undefined || winner === owner ? change : undefined;
   }
 
   /**
    * Incrementally frees the memory of dropped claims, visiting at most `slots` slots per call. Calls `gone`
-   * with each id whose winning claim was dropped. Returns true when nothing is left to free.
+   * for each id whose winning claim was dropped. Returns true when nothing is left to free.
    */
-  sweep(slots: number, gone?: (id: string) => void): boolean {
+  sweep(slots: number, gone?: (change: WinnerChange) => void): boolean {
     if (this.#sweep === undefined) {
       if (this.#dead.length === 0) return true;
       this.#sweep = { next: 0, end: this.#ids.length, dead: this.#dead };
@@ -294,8 +296,8 @@ export class ClaimTable {
       if (id === "" || this.#generationAt(sweep.next) !== undefined) continue;
       const head = this.#heads.find(id);
       const wasDropped = this.#generationAt(head) === undefined;
-      this.#rebuild(id, head, undefined, NONE);
-      if (wasDropped) gone?.(id);
+      const change = this.#rebuild(id, head, undefined, NONE);
+      if (wasDropped) gone?.(change);
     }
     if (until < sweep.end) return false;
     this.#freeGenerations.push(...sweep.dead);
@@ -343,9 +345,10 @@ export class ClaimTable {
    *
    * @param removed an owner whose claims are also removed, or undefined
    * @param added the slot of a claim to insert, or NONE
+   * @returns the change to report if the winner is now a different one
    */
-  #rebuild(id: string, head: number, removed: Owner | undefined, added: number): void {
-    this.previousWinner = { id, owner: this.ownerAt(head), value: this.valueAt(head) };
+  #rebuild(id: string, head: number, removed: Owner | undefined, added: number): WinnerChange {
+    const previous = { owner: this.ownerAt(head), value: this.valueAt(head) };
     const claims = added === NONE ? [] : [added];
     const freed: number[] = [];
     for (let slot = head, next = NONE; slot !== NONE; slot = next) {
@@ -363,6 +366,7 @@ export class ClaimTable {
     else if (strongest !== head) this.#heads.set(id, strongest);
     // The slots are freed last, because updating `#heads` reads their ids.
     for (const slot of freed) this.#free(slot);
+    return { id, previous };
   }
 
   /** Compares two claims so that the stronger one is sorted first. */

@@ -147,16 +147,16 @@ describe("route table", () => {
     );
   });
 
-  test("put() and remove() return whether the owner of the id has changed", () => {
+  test("put() and remove() return the previous winner if the winner has changed", () => {
     const table = new ClaimTable();
     const [a, b] = [table.open("a"), table.open("b")];
-    expect(table.put(a, "x", 1, 10)).toBe(true);
-    expect(table.put(b, "x", 1, 9)).toBe(false);
-    expect(table.put(b, "x", 2, 10)).toBe(true);
-    expect(table.put(b, "x", 2, 11)).toBe(false);
-    expect(table.remove(a, "x")).toBe(false);
-    expect(table.remove(a, "x")).toBe(false);
-    expect(table.remove(b, "x")).toBe(true);
+    expect(table.put(a, "x", 1, 10, "first")).toEqual({ id: "x", previous: undefined });
+    expect(table.put(b, "x", 1, 9)).toBeUndefined();
+    expect(table.put(b, "x", 2, 10)?.previous?.value).toBe("first");
+    expect(table.put(b, "x", 2, 11)).toBeUndefined();
+    expect(table.remove(a, "x")).toBeUndefined();
+    expect(table.remove(a, "x")).toBeUndefined();
+    expect(table.remove(b, "x")?.previous?.owner).toBe(b);
     expect(table.winner("x")).toBe(NONE);
   });
 
@@ -171,7 +171,7 @@ describe("route table", () => {
     expect(table.ownerAt(table.winner("id-7"))).toBe(b);
     expect(idsIn(table)).toEqual(["id-7"]);
     const gone = new Set<string>();
-    while (!table.sweep(100, (id) => gone.add(id))) continue;
+    while (!table.sweep(100, ({ id }) => gone.add(id))) continue;
     expect(gone.size).toBe(1_000);
   });
 
