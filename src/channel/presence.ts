@@ -61,7 +61,7 @@ export class Presence {
     this.#isLearning = isLearning;
     this.#leaveDelayMsOf = leaveDelayMsOf;
     this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
-      this.#watches.get(channel)?.attendance.leaveIfDisconnected(member);
+      this.#watches.get(channel)?.attendance.leaveIfGone(member);
     });
     claims.onChange((change) => this.#changed(change));
   }
@@ -88,12 +88,12 @@ export class Presence {
    * the caller would never learn of it.
    */
   members(channel: string): Member[] {
-    const attendance = this.#watches.get(channel)?.attendance;
-    const connected = this.#connected(channel, attendance);
-    return (attendance?.awaited() ?? this.#gracePeriods.awaited(channel, connected)).concat(connected);
+    const connected = this.#connected(channel);
+    return this.#gracePeriods.awaited(channel, connected).concat(connected);
   }
 
-  #connected(channel: string, attendance?: Attendance): Member[] {
+  #connected(channel: string): Member[] {
+    const attendance = this.#watches.get(channel)?.attendance;
     const members: Member[] = [];
     for (const id of this.#members.get(channel) ?? []) {
       // `memberOf()` supplies a member that has moved, while its old node's `LEFT` entry hides the new entry.
@@ -111,10 +111,8 @@ export class Presence {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const connected = this.#connected(channel);
-      const awaited = this.#gracePeriods.awaited(channel, connected);
       const hasGracePeriod = (member: Member): boolean => this.#gracePeriods.has(channel, member);
-      const attendance = new Attendance(connected, awaited, hasGracePeriod, (event, member) => {
+      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, member) => {
         for (const each of listeners) this.#claims.guard(event, () => each(event, member));
       });
       this.#watches.set(channel, watch = { attendance, listeners });
