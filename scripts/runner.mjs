@@ -93,7 +93,7 @@ export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
  */
 const RUNS_ON_ONE = [
   /^test\/(raft|directory|replica|router|cluster|link|house)\//,
-  /^test\/channel\/(channels|model|rights|rights_model)\./,
+  /^test\/channel\/(channels|model|presence_model|rights|rights_model)\./,
   /^test\/stream\/(bad_clients|limits|many|model)\./,
   /^test\/socket_io\/adapter\./,
   /_faults\.test\.ts$/,

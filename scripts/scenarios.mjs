@@ -88,6 +88,7 @@ export const scenarios = {
       "While nodes are killed, paused, cut off and restarted, no subscriber that stays connected misses, repeats or reorders a publication, and afterwards all nodes know the same members. ROOMS_SECONDS=400 is the full length for each transport.",
     files: [
       "test/channel/model.test.ts",
+      "test/channel/presence_model.test.ts",
       "test/channel/rights_model.test.ts",
       "test/processes/rooms/rooms.verify.ts",
     ],

@@ -688,7 +688,7 @@ describe("members", () => {
     expect([left, await sim.settle(room.members())]).toEqual([["bob"], []]);
   });
 
-  test("during `nodedown`, members() still lists the members of the lost node if there is a `leave` listener", async () => {
+  test("during `nodedown`, members() still lists the members of the lost node", async () => {
     const sim = new SimCluster(1);
     const options = { channels: { room: { presence: true } } };
     const [a, b] = [await sim.node("a", options), await sim.node("b", options)];

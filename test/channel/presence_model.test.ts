@@ -1,0 +1,278 @@
+/**
+ * Runs random sequences of actions with SDK clients and simulated nodes. Each client keeps a list of users as
+ * README.md advises. Tabs open, close, unsubscribe and move, while nodes start, shut down, crash and are cut
+ * off.
+ */
+import { expect, test } from "bun:test";
+import { silentLogger } from "../../mod.ts";
+import { connect } from "../../src/client/connect.ts";
+import type { FlotillaClient } from "../../src/client/contract.ts";
+import { encodePong, isPing } from "../../src/client_protocol.ts";
+import type { Bytes } from "../../src/lib/bytes.ts";
+import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
+import { admissionOf } from "../../src/server/admission.ts";
+import { opener } from "../../src/server/clients.ts";
+import { Replies } from "../../src/server/replies.ts";
+import { FakeSocket } from "../client/fake_node.ts";
+import { firstSeed } from "../support/measure.ts";
+import { scale } from "../support/scale.ts";
+import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+
+const NODE_IDS = ["a", "b", "c"];
+const USERS = ["ann", "bob", "cat", "dan"];
+const LEAVE_DELAY_MS = 5_000;
+/** The longest time that a change needs to reach a client. */
+const LATENCY_MS = 200;
+/** A crashed node's grace periods count from its last heartbeat, which may be this much before the crash. */
+const HEARTBEAT_MS = 1_500;
+/** After this time without actions, all sessions are up and all grace periods are over. */
+const SETTLE_MS = 15_000;
+
+interface Node extends Pick<SimClusterNode, "cluster"> {
+  readonly replies: Replies;
+  readonly startedAt: number;
+}
+
+interface Tab {
+  readonly name: string;
+  readonly userId: string;
+  readonly keepsId: boolean;
+  client?: FlotillaClient;
+  connection?: { readonly node: Node; close(): void } | undefined;
+  wantsRoom: boolean;
+  /** The users that the tab shows. Undefined until the current subscription has loaded its members. */
+  list?: Set<string | null> | undefined;
+  stay?: Stay | undefined;
+}
+
+/** A time during which a user was subscribed on one connection. */
+interface Stay {
+  readonly userId: string;
+  readonly node: Node;
+  readonly from: number;
+  until: number;
+}
+
+class World {
+  readonly trace: string[] = [];
+  readonly problems: string[] = [];
+  readonly #sim: SimCluster;
+  readonly #random: Random;
+  readonly #nodes = new Map<string, Node>();
+  readonly #tabs = new Set<Tab>();
+  readonly #stays: Stay[] = [];
+  readonly #unsubscribedAt = new Map<string, number>();
+  /** Until this time, nodes may miss users because of a partition. */
+  #splitUntil = 0;
+
+  constructor(seed: number) {
+    this.#sim = new SimCluster(seed);
+    this.#random = seededRandom(seed);
+  }
+
+  async run(): Promise<void> {
+    const { clock, hub } = this.#sim;
+    hub.setFaults({ latencyMs: this.#pick(0, 1, 20) });
+    for (const nodeId of NODE_IDS) await this.#start(nodeId);
+    await clock.advance(LEAVE_DELAY_MS);
+    const maySplit = this.#pick(true, false, false);
+    for (let steps = this.#pick(10, 30, 60); steps > 0; steps--) {
+      if (this.#pick(true, false, false, false)) await this.#disturbNode(maySplit);
+      else if (this.#tabs.size < this.#pick(2, 4, 6)) this.#open();
+      else this.#useTab(this.#pick<Tab[]>(...this.#tabs));
+      await clock.advance(this.#pick(0, 1, 10, 100, 500, 2_000));
+    }
+    this.#heal();
+    await clock.advance(SETTLE_MS);
+    await this.#checkLists();
+    for (const { client } of this.#tabs) client?.close();
+    await this.#sim.stop();
+  }
+
+  async #checkLists(): Promise<void> {
+    const tabs = [...this.#tabs].filter(({ wantsRoom }) => wantsRoom);
+    const users = tabs.map(({ userId }) => userId).sort();
+    for (const { name, list = [] } of tabs) {
+      if (`${[...list].sort()}` !== `${[...new Set(users)]}`) this.#fail(`${name} shows ${[...list]}`);
+    }
+    for (const { cluster } of this.#nodes.values()) {
+      const listed = (await this.#sim.settle(cluster.channel("room").members())).map(({ userId }) => userId);
+      if (`${listed.sort()}` !== `${users}`) this.#fail(`${cluster.nodeId} lists ${listed}`);
+    }
+  }
+
+  /** Checks that `tab` has a reason not to show the user. */
+  #checkAbsence(tab: Tab, userId: string): void {
+    const now = this.#sim.clock.now();
+    if (tab.connection === undefined || now < this.#splitUntil) return;
+    // An unsubscription ends the user's grace period, and a new node does not know of earlier ones.
+    const since = LATENCY_MS + Math.max(
+      now - LEAVE_DELAY_MS,
+      this.#unsubscribedAt.get(userId) ?? 0,
+      tab.connection.node.startedAt + HEARTBEAT_MS,
+    );
+    const stays = this.#stays.filter((stay) => stay.userId === userId && stay.from < now - LATENCY_MS);
+    if (stays.some(({ until }) => until > since)) this.#fail(`${tab.name} misses ${userId}`);
+  }
+
+  async #start(nodeId: string): Promise<void> {
+    // If packets to a previous process are still in flight, the hub ends discovery before it reports the peers.
+    await this.#sim.clock.advance(50);
+    this.#log(`start ${nodeId}`);
+    const channels = { room: { presence: true, leaveDelayMs: LEAVE_DELAY_MS } };
+    const { cluster, clock } = await this.#sim.node(nodeId, { channels });
+    this.#nodes.set(nodeId, { cluster, replies: new Replies(clock), startedAt: this.#sim.clock.now() });
+  }
+
+  async #disturbNode(maySplit: boolean): Promise<void> {
+    const { hub, clock } = this.#sim;
+    const nodeId = this.#pick(...NODE_IDS);
+    const node = this.#nodes.get(nodeId);
+    if (node === undefined) return await this.#start(nodeId);
+    if (this.#nodes.size === 1) return;
+    const step = this.#pick("shut down", "crash", ...maySplit ? ["isolate", "isolate", "heal"] : []);
+    this.#log(`${step} ${nodeId}`);
+    if (step === "heal") return this.#heal();
+    if (step !== "shut down") hub.partition([[nodeId]], { cut: step === "crash" || this.#pick(true, false) });
+    if (step === "isolate") return void (this.#splitUntil = Infinity);
+    this.#nodes.delete(nodeId);
+    if (step === "shut down") return void await this.#sim.settle(node.cluster.shutdown());
+    for (const { connection } of this.#tabs) if (connection?.node === node) connection.close();
+    for (const stay of this.#stays) {
+      if (stay.node === node) stay.until = Math.min(stay.until, clock.now() - HEARTBEAT_MS);
+    }
+    await this.#sim.settle(node.cluster.shutdown({ force: true }));
+    this.#heal();
+  }
+
+  #heal(): void {
+    this.#sim.hub.heal();
+    this.#splitUntil = Math.min(this.#splitUntil, this.#sim.clock.now() + SETTLE_MS);
+  }
+
+  #useTab(tab: Tab): void {
+    const { client } = tab;
+    if (client === undefined) return;
+    const step = this.#pick("close", "move", "move", tab.wantsRoom ? "unsubscribe" : "subscribe");
+    this.#log(`${step} ${tab.name}`);
+    if (step === "move") return tab.connection?.close();
+    tab.wantsRoom = step === "subscribe";
+    this.#endStay(tab);
+    if (step === "unsubscribe") this.#unsubscribedAt.set(tab.userId, this.#sim.clock.now());
+    if (step !== "close") return void client.channel("room")[step]();
+    this.#tabs.delete(tab);
+    client.close();
+  }
+
+  #endStay(tab: Tab): void {
+    if (tab.stay !== undefined) tab.stay.until = this.#sim.clock.now();
+    tab.stay = tab.list = undefined;
+  }
+
+  #open(): void {
+    const userId = this.#pick(...USERS);
+    const name = `${userId}-${this.trace.length}`;
+    const tab: Tab = { name, userId, keepsId: this.#pick(true, false), wantsRoom: true };
+    this.#log(`open ${name}`);
+    this.#tabs.add(tab);
+    const { clock } = this.#sim;
+    const accept = (socket: FakeSocket): void => this.#accept(tab, socket);
+    connect("ws://127.0.0.1/ws", {
+      clock,
+      random: this.#random,
+      logger: silentLogger,
+      reconnectDelayMs: this.#pick(20, 500),
+      reconnectDelayMsMax: 5_000,
+      WebSocket: class extends FakeSocket {
+        constructor(url: string) {
+          super(url, []);
+          clock.timer(1, () => accept(this));
+        }
+      },
+    }).then((client) => this.#keepList(tab, client), () => this.#tabs.delete(tab));
+  }
+
+  #keepList(tab: Tab, client: FlotillaClient): void {
+    tab.client = client;
+    const room = client.channel("room");
+    for (const event of ["join", "leave"] as const) {
+      room.on(event, ({ userId }) => {
+        this.#log(`${tab.name} sees ${userId} ${event}`);
+        if (tab.list?.has(userId) === (event === "join")) {
+          this.#fail(`${tab.name}: ${userId} ${event}s twice`);
+        }
+        tab.list?.[event === "join" ? "add" : "delete"](userId);
+        // Before the list has loaded, a starting node may not know all connections of the user yet.
+        if (event === "leave" && tab.list !== undefined) this.#checkAbsence(tab, `${userId}`);
+      });
+    }
+    room.on("subscribed", async () => {
+      if (tab.connection === undefined) return;
+      const { node } = tab.connection;
+      const stay = tab.stay ??= { userId: tab.userId, node, from: this.#sim.clock.now(), until: Infinity };
+      this.#stays.push(stay);
+      const members = await room.members().catch(() => undefined);
+      if (members === undefined || tab.stay !== stay) return;
+      tab.list = new Set(members.map(({ userId }) => userId));
+      this.#log(`${tab.name} loads ${[...tab.list]}`);
+      for (const userId of USERS) if (!tab.list.has(userId)) this.#checkAbsence(tab, userId);
+    });
+    void room.subscribe();
+  }
+
+  /** Connects a tab's socket to a random node. */
+  #accept(tab: Tab, socket: FakeSocket): void {
+    if (socket.readyState !== 0) return;
+    const node = this.#pick<Node[]>(...this.#nodes.values());
+    const latencyMs = this.#pick(0, 2, 20);
+    const later = (deliver: () => unknown): void => void this.#sim.clock.timer(latencyMs, deliver);
+    let isOpen = true;
+    const close = (code = 1006, reason = ""): void => {
+      if (!isOpen) return;
+      isOpen = false;
+      this.#log(`${tab.name} is disconnected with ${code}`);
+      tab.connection = undefined;
+      this.#endStay(tab);
+      queueMicrotask(() => events.close(code, reason));
+      later(() => socket.lose(code, reason));
+    };
+    const send = (data: string | Bytes): boolean => {
+      if (isOpen) later(() => socket.say(data));
+      return isOpen;
+    };
+    socket.send = (data) =>
+      later(() => isOpen && (isPing(data as Bytes) ? send(encodePong()) : events.message(data)));
+    socket.close = close;
+    socket.open();
+    tab.connection = { node, close };
+    const connectionId = tab.keepsId ? tab.name : `${tab.name}-${this.trace.length}`;
+    this.#log(`${connectionId} connects to ${node.cluster.nodeId}`);
+    const admission = admissionOf({ connectionId, userId: tab.userId }, null, node.cluster.serving);
+    const { url } = socket;
+    const arrival = { url, headers: new Headers(), isSdk: true, remote: undefined, messageBytesMax: 9_999 };
+    const open = opener(node.cluster, {}, node.replies, admission, arrival);
+    const events = open({ bufferedBytes: 0, send, close, terminate: close });
+  }
+
+  #pick<const Items extends unknown[]>(...items: Items): Items[number] {
+    return items[randomBelow(this.#random, items.length)];
+  }
+
+  #log(event: string): void {
+    this.trace.push(`${this.#sim.clock.now()} ${event}`);
+  }
+
+  #fail(problem: string): void {
+    this.problems.push(`${this.#sim.clock.now()} ${problem}`);
+  }
+}
+
+test("SDK clients keep correct lists of users while tabs and nodes come and go", async () => {
+  const first = firstSeed(1);
+  for (let seed = first; seed < first + scale(20, 1_000); seed++) {
+    const world = new World(seed);
+    await world.run();
+    const { problems, trace } = world;
+    expect(problems.length === 0 ? "" : [`seed ${seed}`, ...problems, "", ...trace].join("\n")).toBe("");
+  }
+}, 180_000);
