@@ -3,7 +3,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Claims } from "../replica/claims.ts";
 import { NONE } from "../replica/id_index.ts";
-import type { Owner } from "../replica/table.ts";
+import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import { GracePeriods } from "./grace_periods.ts";
@@ -61,9 +61,9 @@ export class Presence {
     this.#isLearning = isLearning;
     this.#leaveDelayMsOf = leaveDelayMsOf;
     this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
-      this.#watches.get(channel)?.attendance.leaveIfDisconnected(member);
+      this.#watches.get(channel)?.attendance.leaveIfGone(member);
     });
-    claims.onChange((id) => this.#changed(id));
+    claims.onChange((change) => this.#changed(change));
   }
 
   /** Announces one of this node's connections as a member, or updates the member's `info`. */
@@ -88,16 +88,15 @@ export class Presence {
    * the caller would never learn of it.
    */
   members(channel: string): Member[] {
-    const attendance = this.#watches.get(channel)?.attendance;
-    const connected = this.#connected(channel, attendance);
-    return (attendance?.awaited() ?? this.#gracePeriods.awaited(channel, connected)).concat(connected);
+    const connected = this.#connected(channel);
+    return this.#gracePeriods.awaited(channel, connected).concat(connected);
   }
 
-  #connected(channel: string, attendance?: Attendance): Member[] {
+  #connected(channel: string): Member[] {
+    const attendance = this.#watches.get(channel)?.attendance;
     const members: Member[] = [];
     for (const id of this.#members.get(channel) ?? []) {
-      // Just after a node dies, neither `#member()` nor `awaited()` returns that node's members. `memberOf()`
-      // supplies them until `awaited()` catches up, in a later turn of the event loop.
+      // `memberOf()` supplies a member that has moved, while its old node's `LEFT` entry hides the new entry.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
       if (member !== undefined) members.push(member);
     }
@@ -112,10 +111,8 @@ export class Presence {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const connected = this.#connected(channel);
-      const awaited = this.#gracePeriods.awaited(channel, connected);
       const hasGracePeriod = (member: Member): boolean => this.#gracePeriods.has(channel, member);
-      const attendance = new Attendance(connected, awaited, hasGracePeriod, (event, member) => {
+      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, member) => {
         for (const each of listeners) this.#claims.guard(event, () => each(event, member));
       });
       this.#watches.set(channel, watch = { attendance, listeners });
@@ -139,7 +136,8 @@ export class Presence {
     this.#watches.clear();
   }
 
-  #changed(id: string): void {
+  #changed(change: WinnerChange): void {
+    const { id } = change;
     const { table } = this.#claims;
     const slot = table.winner(id);
     const isMember = slot !== NONE && table.valueAt(slot) !== LEFT;
@@ -151,7 +149,7 @@ export class Presence {
     const changed = isMember ? withId(members, id) : withoutId(members, id);
     if (changed === undefined) this.#members.delete(channel);
     else if (changed !== members) this.#members.set(channel, changed);
-    this.#updateGracePeriod(channel, id, slot === NONE);
+    this.#updateGracePeriod(channel, change);
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
@@ -160,14 +158,14 @@ export class Presence {
   }
 
   /**
-   * Starts a grace period if the entry `id` has just been deleted. Cancels the grace period if the entry was
-   * overwritten with `LEFT` or with another user.
+   * Starts a grace period if the previous claim on `id` is gone. Another claim may remain, but that claim may
+   * belong to a crashed node. Cancels the grace period if the previous claim was overridden by `LEFT` or by
+   * another user.
    */
-  #updateGracePeriod(channel: string, id: string, isDeleted: boolean): void {
-    const previous = this.#claims.table.previousWinner;
-    if (previous?.id !== id || previous.value === LEFT) return;
+  #updateGracePeriod(channel: string, { id, previous }: WinnerChange): void {
+    if (previous === undefined || previous.value === LEFT) return;
     const member = decodeMember(id, previous.owner, previous.value);
-    if (isDeleted) {
+    if (this.#claims.table.claim(previous.owner, id) === NONE) {
       const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
       return this.#gracePeriods.start(channel, member, lostAt + this.#leaveDelayMsOf(channel));
     }
@@ -176,9 +174,10 @@ export class Presence {
     if (!isSamePerson) this.#gracePeriods.cancel(channel, member);
   }
 
+  /** Also returns a lost node's member until `#changed()` has started the member's grace period. */
   #member(id: string): Member | undefined {
     const { table } = this.#claims;
-    const slot = table.winner(id);
+    const slot = table.reportedWinner(id);
     if (slot === NONE || table.valueAt(slot) === LEFT) return undefined;
     return decodeMember(id, table.ownerAt(slot), table.valueAt(slot));
   }
