@@ -132,6 +132,7 @@ export class Audiences {
   /** Must be called once this node has joined the cluster. */
   joined(): void {
     this.#hasJoined = true;
+    this.#presence.joined();
   }
 
   start(): void {

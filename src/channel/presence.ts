@@ -43,13 +43,15 @@ export class Presence {
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new Map<string, Watch>();
+  /** The people for whom this node has emitted `leave` while starting. Undefined once the node has joined. */
+  #earlyLeaves: Set<string> | undefined = new Set();
   /**
    * A counter that gives each write to `claims` a new handle. The handle acts as a version number: the table
    * reports an update only if the handle differs.
    */
   #lastHandle = 0;
 
-  /** While `isLearning(nodeId)` returns true, the members on that node cause no `join` events. */
+  /** While `isLearning(nodeId)` returns true, the members on that node count as having joined earlier. */
   constructor(
     claims: Claims,
     clock: Clock,
@@ -113,6 +115,7 @@ export class Presence {
       const listeners = new Set<PresenceListener>();
       const hasGracePeriod = (member: Member): boolean => this.#gracePeriods.has(channel, member);
       const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, member) => {
+        if (event === "leave") this.#earlyLeaves?.add(personIn(channel, member));
         for (const each of listeners) this.#claims.guard(event, () => each(event, member));
       });
       this.#watches.set(channel, watch = { attendance, listeners });
@@ -123,6 +126,11 @@ export class Presence {
       if (!listeners.delete(listener) || listeners.size > 0) return;
       this.#watches.delete(channel);
     };
+  }
+
+  /** Must be called once this node has joined the cluster. */
+  joined(): void {
+    this.#earlyLeaves = undefined;
   }
 
   /** Must be called when a node has timed out or crashed, after `silentMs` of silence. */
@@ -153,8 +161,10 @@ export class Presence {
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
-    if (member !== undefined) attendance.present(member, !this.#isLearning(member.nodeId));
-    else attendance.absent(connectionIdIn(id));
+    if (member === undefined) return attendance.absent(connectionIdIn(id));
+    // A starting node may emit `leave` before it knows all connections of a user. A `join` must correct that.
+    const hasLeft = this.#earlyLeaves?.has(personIn(channel, member)) === true;
+    attendance.present(member, hasLeft || !this.#isLearning(member.nodeId));
   }
 
   /**
@@ -181,6 +191,10 @@ export class Presence {
     if (slot === NONE || table.valueAt(slot) === LEFT) return undefined;
     return decodeMember(id, table.ownerAt(slot), table.valueAt(slot));
   }
+}
+
+function personIn(channel: string, member: Member): string {
+  return JSON.stringify([channel, personOf(member)]);
 }
 
 function decodeMember(id: string, { nodeId }: Owner, value: string): Member {

@@ -721,6 +721,25 @@ describe("members", () => {
     expect(joined).toEqual(["ann"]);
   });
 
+  test("a starting node that has emitted `leave` emits `join` when it learns of the user's other connection", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    a.connect("1", Infinity, { userId: "ann" });
+    b.connect("2", Infinity, { userId: "ann" });
+    b.connect("3", Infinity, { userId: "bob" });
+    for (const id of ["1", "2", "3"]) await sim.settle(a.cluster.channel("room:1").add(id));
+    sim.hub.setFaults({ latencyMs: 300 }, "b", "d");
+    const { cluster } = await sim.node("d", ROOMS);
+    const events: string[] = [];
+    for (const event of ["join", "leave"] as const) {
+      cluster.channel("room:1").on(event, ({ userId }) => events.push(`${event} ${userId}`));
+    }
+    await sim.clock.advance(100);
+    await sim.settle(a.cluster.channel("room:1").remove("1"));
+    await sim.settle(cluster.channel("room:1").members());
+    expect(events).toEqual(["leave ann", "join ann"]);
+  });
+
   test("a starting node emits `join` events even while an unreachable peer delays its initial sync", async () => {
     await using it = await world(ROOMS);
     const { sim, a } = it;
