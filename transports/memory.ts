@@ -170,13 +170,17 @@ export class MemoryHub {
     }
   }
 
-  /** Called by each MemoryTransport when it starts. */
-  join(transport: MemoryTransport): void {
+  /** Called by each MemoryTransport when it starts. Returns the time by which it will have seen its peers. */
+  join(transport: MemoryTransport): number {
     const { nodeId } = transport;
     const running = this.#running.get(nodeId);
     if (running === undefined) this.#running.set(nodeId, new Set([transport]));
     else running.add(transport);
-    for (const other of this.#running.keys()) this.#announce(nodeId, other);
+    const nodeIds = [...this.#running.keys()];
+    for (const other of nodeIds) this.#announce(nodeId, other);
+    // `peerSeen` waits for packets that are still in flight to a previous transport with this nodeId.
+    const arrivals = nodeIds.map((other) => this.#wire(other, nodeId).lastArrivalMs);
+    return Math.max(transport.inbox.clock.now(), ...arrivals);
   }
 
   /** Called by each MemoryTransport when it stops. */
@@ -296,9 +300,9 @@ class MemoryTransport implements ClusterTransport {
 
   start(sink: TransportSink): Promise<void> {
     this.inbox.sink = sink;
-    this.#hub.join(this);
+    const discoveredAt = this.#hub.join(this);
     // Queues the end of discovery behind the `peerSeen` events that `join` has just queued.
-    this.inbox.add(this.inbox.clock.now(), () => void (this.isDiscovering = false));
+    this.inbox.add(discoveredAt, () => void (this.isDiscovering = false));
     return Promise.resolve();
   }
 

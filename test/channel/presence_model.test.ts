@@ -116,8 +116,6 @@ class World {
   }
 
   async #start(nodeId: string): Promise<void> {
-    // If packets to a previous process are still in flight, the hub ends discovery before it reports the peers.
-    await this.#sim.clock.advance(50);
     this.#log(`start ${nodeId}`);
     const channels = { room: { presence: true, leaveDelayMs: LEAVE_DELAY_MS } };
     const { cluster, clock } = await this.#sim.node(nodeId, { channels });

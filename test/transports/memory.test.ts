@@ -92,6 +92,16 @@ async function pair(options: Partial<MemoryHubOptions> = {}) {
 }
 
 describe("MemoryHub", () => {
+  test("a node that restarts while packets to it are in flight sees its peers before discovery ends", async () => {
+    const { clock, hub, a, b } = await pair({ features: ["lossless"], faults: { latencyMs: 20 } });
+    a.send("b", utf8("x"));
+    await b.stop();
+    const [restarted, recorder] = [hub.transport("b"), new Recorder()];
+    await restarted.start(recorder);
+    await clock.runUntil(() => restarted.isDiscovering === false, 100);
+    expect(recorder.take()).toEqual(["seen a"]);
+  });
+
   test("a MemoryHub notifies a node when another node starts or stops", async () => {
     const clock = new SimClock();
     const hub = new MemoryHub({ clock, random: seededRandom(1) });
