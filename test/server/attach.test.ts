@@ -3,10 +3,12 @@ import { createServer, type IncomingMessage } from "node:http";
 import net, { type AddressInfo } from "node:net";
 import process from "node:process";
 import type { Duplex } from "node:stream";
+import { setImmediate } from "node:timers";
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { WebSocketServer } from "ws";
 import { connect } from "../../src/client/connect.ts";
 import { encodeMessage } from "../../src/client_protocol.ts";
+import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { Hono } from "../../src/lib/hono.ts";
 import type { Socket } from "../../src/lib/socket.ts";
 import type { SocketEvent } from "../../src/lib/standard_socket.ts";
@@ -102,6 +104,20 @@ describe("a server of node:http", () => {
     expect(sink?.bufferedBytes).toBeGreaterThan(0);
     client.resume();
     await until("all messages have arrived", () => client.frames.length === total);
+  });
+
+  test("attach() reports a drain for the short message that has filled the kernel's buffer", async () => {
+    const client = await rawClient(await attached());
+    client.pause();
+    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
+    do {
+      sink.send("x".repeat(8_000));
+      await new Promise((resolve) => setImmediate(resolve));
+    } while (sink.bufferedBytes === 0);
+    let isDrained = false;
+    sink.onDrain = () => isDrained = sink.bufferedBytes === 0;
+    client.resume();
+    await until("the drain is reported", () => isDrained);
   });
 
   test.each(

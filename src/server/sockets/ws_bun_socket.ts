@@ -24,10 +24,16 @@ export class BunWsSocket extends WsSocket {
   override uncork(): void {
     // If the socket has closed, the messages stay in `bufferedBytes`, so that they are not reported as sent.
     if (this.#held.length === 0 || !this.isOpen) return;
-    this.#heldBytes = 0;
-    this.#native?.cork(() => {
-      for (const data of this.#held.splice(0)) this.webSocket.send(data, this.written);
-    });
+    const { webSocket } = this;
+    const sendHeld = (): void => {
+      this.#heldBytes = 0;
+      for (const data of this.#held.splice(0)) webSocket.send(data, this.written);
+    };
+    if (webSocket.bufferedAmount > 0) return sendHeld();
+    this.#native?.cork(sendHeld);
+    // Bun calls `written` for corked messages even if the kernel has not taken them, and has no drain event.
+    // The callback of a ping behind these messages tells when the buffer is empty.
+    if (webSocket.bufferedAmount > 0) webSocket.ping(undefined, false, this.drained);
   }
 
   protected override write(data: string | Bytes): void {

@@ -17,7 +17,7 @@ export abstract class WsSocket implements RawSocket {
    * Called when messages have been written to the kernel. Messages that were sent in the same turn are
    * reported together.
    */
-  #drained: () => void = () => {};
+  protected drained: () => void = () => {};
   protected readonly webSocket: WebSocket;
   protected readonly tcp: TcpSocket;
   /** The number of messages that have not been written to the kernel yet, excluding `#fragments`. */
@@ -42,7 +42,7 @@ export abstract class WsSocket implements RawSocket {
   start(sockets: OpenSockets, wanted: WantedUpgrade): void {
     const { webSocket, tcp } = this;
     const socket = sockets.adopt(this, wanted);
-    this.#drained = () => {
+    this.drained = () => {
       // A broken connection discards its buffer. Those bytes must not be reported as sent.
       if (!tcp.destroyed && !tcp.errored) socket.drained();
     };
@@ -117,7 +117,7 @@ export abstract class WsSocket implements RawSocket {
   protected abstract watchInput(socket: ServerSocket, wanted: WantedUpgrade): void;
 
   #newFragments(): Fragments {
-    const fragments = new Fragments(this.webSocket, () => this.#drained());
+    const fragments = new Fragments(this.webSocket, () => this.drained());
     fragments.onEnd = () => void (this.#fragments = undefined);
     return fragments;
   }
@@ -128,11 +128,11 @@ export abstract class WsSocket implements RawSocket {
   protected readonly written = (): void => {
     this.#unwritten--;
     if (this.#draining) return;
-    if (this.#unwritten === 0) return this.#drained();
+    if (this.#unwritten === 0) return this.drained();
     this.#draining = true;
     queueMicrotask(() => {
       this.#draining = false;
-      this.#drained();
+      this.drained();
     });
   };
 }
