@@ -265,6 +265,8 @@ class Client implements ConnectionSink {
   readonly #connectionId: string;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
+  /** When the socket opened, in `Clock.now()` milliseconds. */
+  readonly #connectedAt: number;
   /** The queue of the client's messages. Undefined until the client sends a message, to save memory. */
   #turns: Turns | undefined;
   #identity: Identity;
@@ -289,6 +291,7 @@ class Client implements ConnectionSink {
     this.#socket = socket;
     this.#identity = identity;
     this.#messageBytesMax = messageBytesMax;
+    this.#connectedAt = cluster.serving.clock.now();
   }
 
   get bufferedBytes(): number {
@@ -390,7 +393,7 @@ class Client implements ConnectionSink {
     // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
     const frame = request.topic === TOPIC.members
       ? this.#answer(request).then((data) => encodeReply(request.number, data))
-      : this.#replies.to(request, () => this.#answer(request));
+      : this.#replies.to(request, this.#connectedAt, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     this.#cluster.serving.handling(frame);
     return this.#cluster.serving.reply(this.#connectionId, this, frame);

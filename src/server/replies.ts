@@ -10,11 +10,8 @@ const REMEMBER_MS = 60_000;
 const REMEMBERED_BYTES_MAX = 33_554_432;
 /** Each reply takes about this much memory in addition to its bytes. */
 const OVERHEAD_BYTES = 512;
-/**
- * How long a repeated request may take to reach this node, in milliseconds. The client measures the age of the
- * request (`ageMs`) before it sends the request, so `ageMs` does not include this time.
- */
-const TRAVEL_MS = 1_000;
+/** A margin for the age that a client reports for a request, because its clock may be coarse. In ms. */
+const AGE_TOLERANCE_MS = 1_000;
 
 interface Remembered {
   readonly id: string;
@@ -49,24 +46,28 @@ export class Replies {
    * Returns the reply frame for a request. Calls `answer` for a new request, and uses the cached reply for a
    * retry. If a retry is too old for the cache, this node cannot tell whether it has already handled the
    * request, so it replies with the error `node-lost`.
+   *
+   * @param connectedAt when the request's connection opened, in `Clock.now()` milliseconds
    */
   to(
     { sender, number, ageMs }: RequestFrame,
+    connectedAt: number,
     answer: () => Promise<string | Uint8Array | FlotillaError>,
   ): Promise<Bytes> {
     this.#forgetOld();
     const id = `${hex(sender)} ${number}`;
     const known = this.#replies.get(id);
     if (known !== undefined) return known.frame;
-    const now = this.#clock.now();
-    if (ageMs > 0 && now - ageMs - TRAVEL_MS <= this.#completeSince) {
+    // Counts `ageMs` back from the earliest time at which the client can have sent the retry. The arrival time
+    // would be too late, because the network can delay a retry for many seconds.
+    if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
       const why = "the node no longer knows whether it has handled the request";
       return Promise.resolve(
         encodeReply(number, new FlotillaError("node-lost", `cannot get a reply: ${why}`)),
       );
     }
     const frame = answer().then((data) => encodeReply(number, data));
-    const remembered = { id, at: now, frame, bytes: OVERHEAD_BYTES };
+    const remembered = { id, at: this.#clock.now(), frame, bytes: OVERHEAD_BYTES };
     this.#replies.set(id, remembered);
     this.#byAge.pushBack(remembered);
     this.#bytes += OVERHEAD_BYTES;

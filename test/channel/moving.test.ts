@@ -1,8 +1,10 @@
 /** Tests publications and subscriptions that are in flight while a node is drained or shuts down. */
 import { expect, test } from "bun:test";
 import { type Cluster, connect, type FlotillaClient, type Published, silentLogger } from "../../mod.ts";
+import { encodePublish, encodeRequest, TOPIC } from "../../src/client_protocol.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
+import type { SocketEvents } from "../../src/lib/socket.ts";
 import { opener } from "../../src/server/clients.ts";
 import { Replies } from "../../src/server/replies.ts";
 import { MemoryHub } from "../../transports/memory.ts";
@@ -108,4 +110,31 @@ test("a node that shuts down while joining does not close a subscribing client a
   await sim.settle(cluster.shutdown());
   await sim.stop();
   expect(closeCodes).toEqual([1001]);
+});
+
+test("a restarted node does not publish a message again if the client's retry is delayed in the network", async () => {
+  const sim = new SimCluster(1);
+  const { cluster } = await sim.node("a");
+  const heard: unknown[] = [];
+  cluster.channel("news").on("message", (data) => void heard.push(data));
+  // Each connection gets an empty reply cache, as after a restart of the node.
+  const open = (): SocketEvents =>
+    opener(
+      cluster,
+      { authorize: () => true },
+      new Replies(sim.clock),
+      { admitted: true, connectionId: "ann", ownId: false, identity: {}, expiresAt: Infinity },
+      { url: "ws://a/ws", headers: new Headers(), isSdk: true, remote: undefined, messageBytesMax: 100 },
+    )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} });
+  const data = encodePublish("news", "hi");
+  const request = { number: 1, sender: new Uint8Array(12), topic: TOPIC.publish, data };
+  open().message(encodeRequest({ ...request, ageMs: 0 }));
+  await sim.clock.advance(1_000);
+  const second = open();
+  const retry = encodeRequest({ ...request, ageMs: 1_000 });
+  await sim.clock.advance(3_000);
+  second.message(retry);
+  await sim.clock.advance(1_000);
+  await sim.stop();
+  expect(heard).toEqual(["hi"]);
 });

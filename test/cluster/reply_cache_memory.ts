@@ -18,7 +18,7 @@ const replies = await Promise.all(Array.from({ length: 100 }, async (_, number) 
     topic: TOPIC.application,
     data: "",
   };
-  return new WeakRef(await cache.to(request, () => Promise.resolve(new Uint8Array(1_000_000))));
+  return new WeakRef(await cache.to(request, 0, () => Promise.resolve(new Uint8Array(1_000_000))));
 }));
 // A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);

@@ -516,7 +516,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a node handles a request again after it has forgotten the reply",
     file: "src/server/replies.ts",
-    guard: "if (ageMs > 0 && now - ageMs - TRAVEL_MS <= this.#completeSince) {",
+    guard: "if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {",
     instead: "if (false) {",
     testFile: "test/server/sdk_clients.test.ts",
     testName:

@@ -229,7 +229,9 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
   const ask = async (number: number, ageMs: number): Promise<unknown> => {
     const sender = new Uint8Array(12);
     const request: RequestFrame = { kind: "request", number, ageMs, sender, topic: 1, data: "" };
-    const frame = decodeToClient(await replies.to(request, () => Promise.resolve(`${++handled}`)));
+    const frame = decodeToClient(
+      await replies.to(request, clock.now(), () => Promise.resolve(`${++handled}`)),
+    );
     return frame.kind === "reply" && frame.data instanceof FlotillaError ? frame.data.code : frame;
   };
   expect(await ask(1, 500)).toBe("node-lost");
