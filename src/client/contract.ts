@@ -251,6 +251,7 @@ export interface ClientChannel {
    *
    * Publications that are sent on one connection to one channel keep their order. After a reconnect, a new
    * publication can overtake an earlier one that still waits for `authorize`. To prevent this, await each call.
+   * A publication that was rejected with `node-lost` or `timeout` may still arrive, even after newer ones.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
   /**
