@@ -56,11 +56,12 @@ export class ConnectionHealth {
   }
 
   /**
-   * Whether the socket has closed, or has been stuck in the closing state since the previous health check.
+   * Whether the socket has been closing or closed since the previous health check. One check is not enough:
+   * a socket refuses messages during an ordinary closing handshake, and is unregistered only afterwards.
    */
   #hasEnded(outbox: Outbox): boolean {
     if (outbox.open || outbox.departing) return false;
-    if (outbox.gone || this.#closing.has(outbox)) return true;
+    if (this.#closing.has(outbox)) return true;
     this.#closing.add(outbox);
     return false;
   }

@@ -198,11 +198,6 @@ export class Outbox implements Consumer {
     return this.#state === "finished";
   }
 
-  /** Whether the socket has closed. */
-  get gone(): boolean {
-    return this.#state === "closed";
-  }
-
   /**
    * Whether the outbox has no room for another message. The outbox is full if at least `outboxBytesMax` bytes
    * are queued, or if `BURST_BYTES_MAX` bytes were queued in the current turn of the event loop. However long a

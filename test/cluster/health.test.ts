@@ -22,6 +22,7 @@ function node() {
   const health = new ConnectionHealth({ localConnections: () => connections.values() });
   let handle = 0;
   return {
+    /** A `provided` connection is stale at once, because this node has no provider. */
     connect(connectionId: string, provided = false): LocalConnection {
       const outbox = outboxes.open(new FakeSink(clock));
       const connection = { connectionId, handle: ++handle, details: DETAILS, outbox, provided };
@@ -56,28 +57,32 @@ describe("ConnectionHealth", () => {
     expect(stale()).toEqual(["alice"]);
   });
 
-  test("the health check reports a closed socket the first time it examines the socket", () => {
+  test("the health check gives a socket that has refused a message time to finish closing", () => {
     const { connect, stale } = node();
-    connect("alice").outbox.closed();
+    const { outbox } = connect("alice");
+    outbox.sink.send = () => false;
+    outbox.send("late", 4, () => {});
+    expect(stale()).toEqual([]);
     expect(stale()).toEqual(["alice"]);
   });
 
   test("the health check splits 40,000 connections into batches without skipping a connection", () => {
     const { connect, stale } = node();
     for (let count = 0; count < 40_000; count++) {
-      const { outbox } = connect(`connection-${count}`);
-      if (count % 20_000 === 3) outbox.closed();
+      connect(`connection-${count}`, count % 20_000 === 3);
     }
     expect([stale(), stale(), stale()]).toEqual([["connection-3"], ["connection-20003"], []]);
   });
 
   test("a health check finds stale connections even if connections open and close in the middle of its scan", () => {
     const { connect, disconnect, stale } = node();
-    const connections = Array.from({ length: 20_000 }, (_, index) => connect(`connection-${index}`));
+    const connections = Array.from(
+      { length: 20_000 },
+      (_, index) => connect(`connection-${index}`, index === 19_999),
+    );
     expect(stale()).toEqual([]);
     for (const connection of connections.slice(0, 19_000)) disconnect(connection);
-    connections.at(-1)?.outbox.closed();
-    connect("late").outbox.closed();
+    connect("late", true);
     expect(stale()).toEqual(["connection-19999", "late"]);
   });
 });
