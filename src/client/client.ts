@@ -68,7 +68,7 @@ export class Client implements FlotillaClient {
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
     this.#unsent = new SendQueue(settings.queueBytesMax);
-    this.#requests = new Requests(settings);
+    this.#requests = new Requests(settings, this.#unsent);
     this.closed = new Promise((resolve) => void (this.#resolve = resolve));
   }
 

@@ -3,6 +3,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { checkNumber } from "./checks.ts";
 import type { ClientSettings, RequestOptions } from "./contract.ts";
+import type { SendQueue } from "./send_queue.ts";
 import type { ServerConnection } from "./server_connection.ts";
 
 const TIMEOUT_MS_DEFAULT = 10_000;
@@ -25,11 +26,13 @@ interface Pending {
 /** The requests of a client that have no reply yet. */
 export class Requests {
   readonly #settings: ClientSettings;
+  readonly #unsent: SendQueue;
   readonly #pending = new Map<number, Pending>();
   #lastNumber = 0;
 
-  constructor(settings: ClientSettings) {
+  constructor(settings: ClientSettings, unsent: SendQueue) {
     this.#settings = settings;
+    this.#unsent = unsent;
   }
 
   /**
@@ -50,6 +53,7 @@ export class Requests {
       const number = this.#lastNumber = (this.#lastNumber + 1) >>> 0;
       const settle = (reply: ReplyData): void => {
         if (!this.#pending.delete(number)) return;
+        this.#unsent.remove(pending.send);
         timer.cancel();
         signal?.removeEventListener("abort", abort);
         if (reply instanceof FlotillaError) reject(reply);
@@ -66,8 +70,6 @@ export class Requests {
         isOnce,
         connection: undefined,
         send: (connection) => {
-          // The request may have timed out while it was in the queue.
-          if (!this.#pending.has(number)) return true;
           const refusal = connection.refusal(data);
           if (refusal !== undefined) {
             settle(refusal);

@@ -10,7 +10,8 @@ export type Send = (connection: ServerConnection) => boolean;
 /** Queues messages and requests in order while the client is disconnected. Holds up to `bytesMax` bytes. */
 export class SendQueue {
   readonly #bytesMax: number;
-  #waiting: { readonly send: Send; readonly bytes: number }[] = [];
+  /** The queued messages and their sizes in bytes, oldest first. */
+  readonly #waiting = new Map<Send, number>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -30,7 +31,7 @@ export class SendQueue {
     const bytes = byteLength + MESSAGE_OVERHEAD_BYTES;
     if (this.#bytes + bytes > this.#bytesMax) return false;
     this.#bytes += bytes;
-    this.#waiting.push({ send, bytes });
+    this.#waiting.set(send, bytes);
     return true;
   }
 
@@ -38,13 +39,20 @@ export class SendQueue {
    * Sends everything in order. If the connection closes before that is done, the rest stays in the queue.
    */
   flush(connection: ServerConnection): void {
-    const refused = this.#waiting.findIndex(({ send }) => !send(connection));
-    this.#waiting = refused < 0 ? [] : this.#waiting.slice(refused);
-    this.#bytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes, 0);
+    for (const send of this.#waiting.keys()) {
+      if (!send(connection)) return;
+      this.remove(send);
+    }
+  }
+
+  /** Removes a message and frees its space. Does nothing if the message is not queued. */
+  remove(send: Send): void {
+    this.#bytes -= this.#waiting.get(send) ?? 0;
+    this.#waiting.delete(send);
   }
 
   clear(): void {
-    this.#waiting = [];
+    this.#waiting.clear();
     this.#bytes = 0;
   }
 }

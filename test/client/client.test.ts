@@ -366,3 +366,21 @@ test("randomly mutated frames from a node cause no exception and leave no reader
   }
   expect(refused).toBeGreaterThan(30);
 });
+
+test("a request that times out or is aborted while the client is offline frees its space in the queue", async () => {
+  const node = new FakeNode((socket) => node.sockets.length === 1 ? welcome(socket) : undefined);
+  await using client = await node.connect({ reconnect: true, reconnectDelayMs: 1, queueBytesMax: 1_000 });
+  node.sockets[0]?.lose(1006);
+  await until("the client tries to reconnect", () => node.sockets.length === 2);
+  client.send("first");
+  const { bufferedBytes } = client, long = "x".repeat(600), controller = new AbortController();
+  await expect(client.request(long, { timeoutMs: 1 })).rejects.toMatchObject({ code: "timeout" });
+  const published = client.channel("room").publish(long, { signal: controller.signal });
+  controller.abort();
+  await expect(published).rejects.toMatchObject({ code: "aborted" });
+  expect(client.bufferedBytes).toBe(bufferedBytes);
+  expect(client.send(long)).toBe(true);
+  node.sockets.slice(1).forEach(welcome);
+  await until("the client has reconnected", () => client.connected);
+  expect(node.sockets[1]).toMatchObject({ texts: ["first", long], frames: [] });
+});

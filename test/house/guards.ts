@@ -478,8 +478,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "messages that the SDK has queued arrive out of order",
     file: "src/client/send_queue.ts",
-    guard: "this.#waiting.push({ send, bytes });",
-    instead: "this.#waiting.unshift({ send, bytes });",
+    guard: "this.#waiting.set(send, bytes);",
+    instead: "this.#waiting = new Map([[send, bytes], ...this.#waiting]);",
     testFile: "test/client/client.test.ts",
     testName: "messages and requests sent from `onConnect` go out before the client's queued messages",
   },
