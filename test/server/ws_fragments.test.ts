@@ -6,7 +6,7 @@ import { FRAGMENT_BYTES, Fragments } from "../../src/server/sockets/ws_fragments
 function bufferOf(letter: string): ArrayBufferLike | undefined {
   const sent: Uint8Array[] = [];
   const webSocket = { send: (fragment: Uint8Array) => sent.push(fragment) } as unknown as WebSocket;
-  new Fragments(webSocket, () => {}).add(letter.repeat(2 * FRAGMENT_BYTES));
+  new Fragments(webSocket, () => {}, () => true).add(letter.repeat(2 * FRAGMENT_BYTES));
   expect(sent[0]?.[0]).toBe(letter.charCodeAt(0));
   return sent[0]?.buffer;
 }

@@ -1,6 +1,7 @@
 import type { Socket as TcpSocket } from "node:net";
 import { expect, test } from "bun:test";
 import type { WebSocket } from "ws";
+import { FRAGMENT_BYTES } from "../../src/server/sockets/ws_fragments.ts";
 import { tcpSockets } from "../../src/server/sockets/ws_tcp_socket.ts";
 
 test("a publication is framed once for plain clients and once for SDK clients, even if they alternate", () => {
@@ -12,4 +13,18 @@ test("a publication is framed once for plain clients and once for SDK clients, e
     wrap({ readyState: 1, OPEN: 1 } as WebSocket, tcp as unknown as TcpSocket).send(data);
   }
   expect([...frames].map((frame) => [...frame])).toEqual([[0x81, 1, 97], [0x82, 1, 7]]);
+});
+
+test("short messages behind a long one do not wait for each other's writes", () => {
+  const callbacks: (() => void)[] = [];
+  const send = (_data: Uint8Array, _options: object, written: () => void) => callbacks.push(written);
+  const webSocket = { readyState: 1, OPEN: 1, bufferedAmount: 0, send } as unknown as WebSocket;
+  const batch: number[] = [];
+  const tcp = { cork() {}, uncork() {}, write: (frame: Uint8Array) => batch.push(...frame.subarray(2)) };
+  const socket = tcpSockets(Infinity)(webSocket, tcp as unknown as TcpSocket);
+  for (const data of ["x".repeat(2 * FRAGMENT_BYTES), "a", Uint8Array.of(7), "é"]) socket.send(data);
+  callbacks[0]?.();
+  expect([batch, socket.bufferedBytes]).toEqual([[], 4]);
+  callbacks[1]?.();
+  expect([batch, socket.bufferedBytes]).toEqual([[97, 7, 0xc3, 0xa9], 0]);
 });

@@ -117,7 +117,14 @@ export abstract class WsSocket implements RawSocket {
   protected abstract watchInput(socket: ServerSocket, wanted: WantedUpgrade): void;
 
   #newFragments(): Fragments {
-    const fragments = new Fragments(this.webSocket, () => this.drained());
+    const fragments = new Fragments(this.webSocket, () => this.drained(), (messages) => {
+      if (!this.isOpen) return false;
+      this.#unwritten += messages.length;
+      for (const data of messages) this.write(data);
+      // The next long message or a close frame must not overtake these messages.
+      this.uncork();
+      return true;
+    });
     fragments.onEnd = () => void (this.#fragments = undefined);
     return fragments;
   }
