@@ -5,8 +5,7 @@
  *
  *   message    0 | payload                               a binary message of the application, both ways
  *   hello      1 | JSON { connectionId, nodeId, messageBytesMax }
- *                                                        node → client: the client is registered. Only a
- *                                                        `probe` may come before this message
+ *                                                        node → client, always the first message
  *   open       2 | stream u32 | JSON StreamHead          node → client
  *   data       3 | stream u32 | payload
  *   end        4 | stream u32 | bytes u48 | checksum u32 CRC-32 of all payloads
@@ -30,8 +29,6 @@
  *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel
  *   missed    13                                         the client may have missed publications or presence
  *                                                        events, although it stayed connected
- *   probe     14                                         the client's id is in use: the client answers with a
- *                                                        `ping`, and then gets `hello` instead of a `pong`
  *   credit    16 | stream u32 | bytes u48 | chunks u48   client → node: how much of the stream was read
  *   cancel    17 | stream u32 | reason                   client → node: the client does not want the rest
  *   finished  18 | stream u32                            client → node: the stream arrived whole
@@ -48,10 +45,6 @@
  * A request has the same `number` and `sender` when it is repeated, so that the node can recognize it. `ageMs`
  * is how long ago it was first sent; 0 if it is not repeated. Nodes never repeat their requests, and their
  * `sender` is 0.
- *
- * A probe keeps a delayed handshake, which the client has abandoned, from replacing the client's live
- * connection. The node replaces the older connection only when the answer arrives. Without an answer, the node
- * drops the new socket after 5 s.
  *
  * The node gives each stream a number that is unique on the connection. It never sends more of a
  * stream than the client's credit and the stream's window allow.
@@ -89,7 +82,6 @@ export const KIND = {
   removed: 11,
   presence: 12,
   missed: 13,
-  probe: 14,
   credit: 16,
   cancel: 17,
   finished: 18,
@@ -574,11 +566,6 @@ export function encodeFinished(stream: number): Bytes {
 
 export function encodePing(): Bytes {
   return headed(KIND.ping);
-}
-
-/** Encodes the frame that asks a new client to prove that it is alive. */
-export function encodeProbe(): Bytes {
-  return headed(KIND.probe);
 }
 
 /** Whether `frame` is a ping. Check this first, because `decodeFromClient` rejects pings. */

@@ -1,4 +1,4 @@
-import { decodeToClient, encodePing, KIND, SUBPROTOCOL } from "../client_protocol.ts";
+import { decodeToClient, SUBPROTOCOL } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
@@ -120,7 +120,6 @@ class Attempt {
   }
 
   #hello(data: string | Bytes): void {
-    if (data[0] === KIND.probe) return void this.#socket?.send(encodePing());
     try {
       const hello = typeof data === "string" ? undefined : decodeToClient(data);
       if (hello?.kind !== "hello") throw new FlotillaError("malformed", "the first message is not a hello");

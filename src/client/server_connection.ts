@@ -19,7 +19,7 @@ import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts"
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
 
-/** The message with which a node accepts a client. */
+/** The first message that a node sends to a client. */
 export type Hello = Extract<ToClient, { kind: "hello" }>;
 
 /** Handlers for a connection's events. They must not throw. */

@@ -25,9 +25,8 @@ import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
-import { Probe } from "./probe.ts";
 import { Replies } from "./replies.ts";
-import type { Identity, RouteOptions, ServedCluster, Serving } from "./serving.ts";
+import type { Identity, RouteOptions, ServedCluster } from "./serving.ts";
 import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import { decoded } from "./sockets/plain_path.ts";
 import { isLonger, tooLongReason } from "./sockets/server_socket.ts";
@@ -119,7 +118,7 @@ export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "con
 /**
  * Returns the function that admits a client when its socket has opened. `identifyAgain` authenticates an SDK
  * client's renewed credentials. If `identifyAgain` is omitted, the client has to reconnect when its
- * credentials expire. An SDK client whose id is in use must first prove that it is alive: see `Probe`.
+ * credentials expire.
  */
 export function opener(
   cluster: ServedCluster,
@@ -130,25 +129,7 @@ export function opener(
   identifyAgain?: (request: Request) => Promise<Admission>,
 ): OpenSocket {
   const open: OpenSocket = (socket) => admit(cluster, options, replies, admission, socket, arrival);
-  if (!admission.admitted) return open;
-  const { connectionId, expiresAt } = admission;
-  const register = expiresAt === Infinity
-    ? open
-    : withExpiry(open, cluster.serving, admission, arrival, identifyAgain);
-  return (socket) =>
-    arrival.isSdk && cluster.getConnectionNodeId(connectionId) !== undefined
-      ? new Probe(socket, register, expiresAt, cluster.serving)
-      : register(socket);
-}
-
-/** Wraps `open`, so that the socket is closed when the client's credentials expire. */
-function withExpiry(
-  open: OpenSocket,
-  serving: Serving,
-  admission: Extract<Admission, { admitted: true }>,
-  arrival: Arrival,
-  identifyAgain: ((request: Request) => Promise<Admission>) | undefined,
-): OpenSocket {
+  if (!admission.admitted || admission.expiresAt === Infinity) return open;
   const authorization = {
     ...admission,
     url: arrival.url,
@@ -160,7 +141,7 @@ function withExpiry(
     const renewed = (identity: Identity): void => {
       if (events instanceof ClientEvents) events.renewed(identity);
     };
-    return new Expiry(events, socket, { ...authorization, renewed }, serving);
+    return new Expiry(events, socket, { ...authorization, renewed }, cluster.serving);
   };
 }
 

@@ -7,6 +7,7 @@ import { expect, test } from "bun:test";
 import { silentLogger } from "../../mod.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { FlotillaClient } from "../../src/client/contract.ts";
+import { encodePong, isPing } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { admissionOf } from "../../src/server/admission.ts";
@@ -237,7 +238,8 @@ class World {
       if (isOpen) later(() => socket.say(data));
       return isOpen;
     };
-    socket.send = (data) => later(() => isOpen && events.message(data));
+    socket.send = (data) =>
+      later(() => isOpen && (isPing(data as Bytes) ? send(encodePong()) : events.message(data)));
     socket.close = close;
     socket.open();
     tab.connection = { node, close };

@@ -35,14 +35,12 @@ afterEach(async () => {
 });
 
 /**
- * Connects the SDK client "alice" twice. Expects that the second client replaces the first, and receives a
- * message from the cluster and an answer to a message that it sends.
+ * Connects the SDK client "alice". Expects that it receives a message from the cluster and an answer to a
+ * message that it sends.
  */
 async function expectEcho({ port }: Pick<OwnServer, "port">, path: string): Promise<void> {
   const heard: unknown[] = [];
-  await using older = await connect(`ws://127.0.0.1:${port}${path}`, { reconnect: false });
   await using client = await connect(`ws://127.0.0.1:${port}${path}`, { reconnect: false });
-  expect((await older.closed).code).toBe(4409);
   expect(client.connectionId).toBe("alice");
   expect(cluster.connections.get("alice")?.details.endpoint).toBe(path);
   client.on("message", (data) => heard.push(data));

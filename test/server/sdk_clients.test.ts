@@ -4,9 +4,7 @@ import {
   decodeToClient,
   encodeCredit,
   encodeMessage,
-  encodePing,
   encodeReply,
-  KIND,
   type RequestFrame,
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
@@ -38,10 +36,7 @@ interface SdkSocket {
 }
 
 async function connectSdk(options: Partial<ServeOptions> = {}): Promise<SdkSocket> {
-  return await openSdk(await serve(cluster, { port: 0, ...options }));
-}
-
-async function openSdk(listener: Listener): Promise<SdkSocket> {
+  const listener: Listener = await serve(cluster, { port: 0, ...options });
   ends.push(() => listener.close());
   const socket = new WebSocket(`${listener.url.replace("http", "ws")}/ws?id=alice`, [SUBPROTOCOL]);
   socket.binaryType = "arraybuffer";
@@ -50,74 +45,9 @@ async function openSdk(listener: Listener): Promise<SdkSocket> {
     client.received.push(typeof data === "string" ? data : new Uint8Array(data));
   socket.onclose = ({ code, reason }) => client.closed = { code, reason };
   ends.push(() => socket.close());
-  await until("the first frame is there", () => client.received.length > 0);
+  await until("the hello is there", () => client.received.length > 0);
   return client;
 }
-
-describe("an SDK client whose id is in use", () => {
-  /** Connects twice as alice. The second socket has not answered the probe yet. */
-  async function contest(validMs = 3_600_000) {
-    const clock = cluster.clock = new SimClock();
-    const open = async (expiresAt: number): Promise<SdkSocket> => {
-      const { fetch } = flotillaRoutes(cluster, {
-        authenticate: () => ({ connectionId: "alice", expiresAt }),
-      });
-      return await openSdk(await listen({ port: 0, fetch }));
-    };
-    const older = await open(clock.wallTime() + 3_600_000);
-    const registered = cluster.connections.get("alice");
-    const newer = await open(clock.wallTime() + validMs);
-    const isReplaced = (): boolean => cluster.connections.get("alice") !== registered;
-    expect(isReplaced()).toBe(false);
-    expect(newer.received).toEqual([new Uint8Array([KIND.probe])]);
-    return { clock, older, newer, isReplaced };
-  }
-
-  async function closeOf(client: SdkSocket): Promise<SdkSocket["closed"]> {
-    await until("the socket has closed", () => client.closed !== undefined);
-    return client.closed;
-  }
-
-  test("a client that answers the probe replaces the older connection, and stays until it expires", async () => {
-    const { clock, older, newer, isReplaced } = await contest(20_000);
-    newer.socket.send(encodePing());
-    await until("the hello is there", () => newer.received[1]?.[0] === KIND.hello);
-    expect(isReplaced()).toBe(true);
-    expect((await closeOf(older))?.code).toBe(4409);
-    await clock.advance(20_000);
-    expect(await closeOf(newer)).toEqual({ code: 4001, reason: "expired" });
-    await until("the client is unregistered", () => cluster.connections.size === 0);
-  });
-
-  test("an abandoned handshake replaces nothing, and its socket is dropped after 5 s", async () => {
-    const { clock, newer, isReplaced } = await contest();
-    await clock.advance(5_000);
-    await closeOf(newer);
-    expect(isReplaced()).toBe(false);
-  });
-
-  test("a wrong answer to the probe closes the socket with 1002 and leaves no timer", async () => {
-    const { clock, newer, isReplaced } = await contest();
-    const { timers } = clock;
-    newer.socket.send("hello");
-    expect([(await closeOf(newer))?.code, isReplaced()]).toEqual([1002, false]);
-    await until("the timer is cancelled", () => clock.timers === timers - 1);
-  });
-
-  test("a client whose credentials expire during the probe replaces nothing", async () => {
-    const { clock, newer, isReplaced } = await contest(1_000);
-    await clock.advance(1_000);
-    newer.socket.send(encodePing());
-    expect([await closeOf(newer), isReplaced()]).toEqual([{ code: 4001, reason: "expired" }, false]);
-  });
-
-  test("a node that begins to drain during the probe redirects the client", async () => {
-    const { newer, isReplaced } = await contest();
-    const goodbye = cluster.goodbye = '{"redirect":"ws://b.test/ws"}';
-    newer.socket.send(encodePing());
-    expect([(await closeOf(newer))?.reason, isReplaced()]).toEqual([goodbye, false]);
-  });
-});
 
 describe("an SDK client", () => {
   test("an SDK client receives its connectionId and nodeId in the first message", async () => {
