@@ -303,10 +303,10 @@ export class Client implements FlotillaClient {
     this.#requests.end(connection);
     const isReplacing = this.#isReplacing;
     this.#isReplacing = false;
-    const next = connection.closedHere || !(this.#settings.reconnect || isReplacing)
-      ? { kind: "end" as const }
-      : afterClose(close, connection.url);
-    if (next.kind === "end" || this.#ended) return this.#end(close);
+    const mayReconnect = !connection.closedHere && !this.#ended && (this.#settings.reconnect || isReplacing);
+    const next = afterClose(close, connection.url);
+    const hasReplacedItself = close.code === CLOSE.replaced && this.#dialler.blameAbandonedAttempt();
+    if (!mayReconnect || (next.kind === "end" && !hasReplacedItself)) return this.#end(close);
     if (this.#settings.clock.now() - this.#openedAt >= STABLE_MS) {
       this.#attempts = 0;
       this.#dialler.stable();

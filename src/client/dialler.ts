@@ -1,4 +1,4 @@
-import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { type ErrorCode, FlotillaError, hasCode } from "../lib/errors.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
 import type { ClientClose, ClientSettings } from "./contract.ts";
 import { isReachable } from "./network.ts";
@@ -7,6 +7,9 @@ import type { ServerConnection } from "./server_connection.ts";
 
 /** After this many redirects in a row the client returns to the URLs that `connect()` was given. */
 const REDIRECTS_MAX = 5;
+
+/** For how long the handshake of an abandoned attempt is expected to arrive late, in milliseconds. */
+const LATE_HANDSHAKE_MS = 60_000;
 
 /** Errors after which another URL may work. */
 const TRY_NEXT_URL: ReadonlySet<ErrorCode> = new Set(["node-lost", "timeout"]);
@@ -26,6 +29,8 @@ export class Dialler {
    * the next redirect and resets this count.
    */
   #redirects = 0;
+  /** The times at which recent attempts timed out or were aborted, oldest first. */
+  #abandonedAt: number[] = [];
 
   constructor(homes: readonly URL[], settings: ClientSettings) {
     this.#homes = homes;
@@ -57,6 +62,19 @@ export class Dialler {
   }
 
   /**
+   * Returns true once for each recently abandoned attempt. The handshake of such an attempt may arrive late and
+   * replace the client's live connection. The close code 4409 then does not mean that another client has the id.
+   */
+  blameAbandonedAttempt(): boolean {
+    return this.#recentlyAbandoned().shift() !== undefined;
+  }
+
+  #recentlyAbandoned(): number[] {
+    const since = this.#settings.clock.now() - LATE_HANDSHAKE_MS;
+    return this.#abandonedAt = this.#abandonedAt.filter((at) => at > since);
+  }
+
+  /**
    * Opens a connection and follows any redirects. Tries each configured URL at most once. Rejects with the
    * same errors as `connect()`.
    */
@@ -68,6 +86,9 @@ export class Dialler {
       try {
         return await openConnection(url, this.#withQuery(url, home), this.#settings, signal);
       } catch (thrown) {
+        if (signal?.aborted || hasCode(thrown, "timeout")) {
+          this.#recentlyAbandoned().push(this.#settings.clock.now());
+        }
         const close = closeOf(thrown);
         const next = close === undefined ? undefined : afterClose(close, url);
         if (next?.kind === "redirect" && this.redirect(next.url)) continue;

@@ -95,6 +95,36 @@ test("reconnect() connects again at once, whether the client is connected or is 
   expect(clock.timers).toBe(0);
 });
 
+describe("when a handshake stalls in the network", () => {
+  /** Makes the client abandon one attempt, and waits `ms`. Returns how many closes with 4409 it then survives. */
+  async function replacementsSurvived(end: "timeout" | "reconnect()", ms: number): Promise<number> {
+    const clock = new SimClock();
+    const node: FakeNode = new FakeNode((socket) => socket === node.sockets[1] ? undefined : welcome(socket));
+    const client = await node.connect({ reconnect: true, reconnectDelayMs: 1, connectTimeoutMs: 100, clock });
+    await clock.advance(1);
+    client.reconnect();
+    await clock.advance(1);
+    if (end === "reconnect()") client.reconnect();
+    await clock.advance(ms);
+    let survived = -1;
+    for (; client.connected && survived < 3; survived++) {
+      node.sockets.at(-1)?.lose(4409, "replaced");
+      await clock.advance(100);
+    }
+    client.close();
+    return survived;
+  }
+
+  test.each(["timeout", "reconnect()"] as const)(
+    "a client reconnects once after 4409, because an attempt that ended by %s may have arrived late",
+    async (end) => expect(await replacementsSurvived(end, 1_000)).toBe(1),
+  );
+
+  test("4409 is final again a minute after the abandoned attempt", async () => {
+    expect(await replacementsSurvived("timeout", 61_000)).toBe(0);
+  });
+});
+
 describe("when the node sends nothing", () => {
   async function silentFor(
     ms: number,
