@@ -19,6 +19,7 @@ import { listen } from "../../src/server/listen.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
 import { bunSockets } from "../../src/server/sockets/bun_sockets.ts";
 import { NO_EVENTS } from "../../src/server/upgrade.ts";
+import type { BunWebSocket } from "../../src/server/sockets/bun_sockets.ts";
 import { ACCEPTS_ALL, FakeCluster } from "../support/fake_cluster.ts";
 import { until } from "../support/until.ts";
 import { fasterClock } from "./adapter_fixture.ts";
@@ -364,4 +365,10 @@ test("if a socket cannot be paused, acceptor() closes it with 1008 when too many
   accept(webSocket, { headers: {} }, null);
   expect(closes).toEqual([1008, 4001]);
   listeners.close?.({ type: "close", code: 4001 });
+});
+
+test("acceptor() does not register a socket of Bun that has already closed", () => {
+  const webSocket = { readyState: 3, send: () => 0, getBufferedAmount: () => 0 } as unknown as BunWebSocket;
+  acceptor(cluster)(webSocket, { headers: {} }, { connectionId: "gone" });
+  expect(cluster.getConnectionNodeId("gone")).toBe(undefined);
 });

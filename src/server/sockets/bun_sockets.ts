@@ -93,6 +93,8 @@ const given = new WeakMap<BunWebSocket, ServerSocket>();
  * `bunSockets()` to `Bun.serve`.
  */
 export function openGiven(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets): void {
+  // The client may have left while the application checked its identity. No close event would follow.
+  if (ws.readyState !== WebSocket.OPEN) return sockets.abandon(wanted);
   const socket = adopt(ws, wanted, sockets);
   given.set(ws, socket);
   socket.start();
