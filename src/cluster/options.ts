@@ -161,6 +161,7 @@ export interface ClusterOptions {
   /**
    * The maximum number of message bytes queued for one client. Default 1 MiB. A burst within one turn of the
    * event loop may queue up to 16 MiB despite this limit, or one message of any permitted size on top of it.
+   * A burst may span several turns if the client's socket keeps taking data.
    */
   readonly outboxBytesMax?: number | undefined;
   /**

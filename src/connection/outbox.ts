@@ -155,7 +155,7 @@ export class Outbox implements Consumer {
    */
   #burst: Burst | undefined = undefined;
   /**
-   * An oversized burst: the messages of one event loop turn, with a total size of at least `outboxBytesMax`.
+   * An oversized burst: the messages of one or more turns, with a total size of at least `outboxBytesMax`.
    * The getter `full` ignores these messages. Only one burst at a time gets this exemption.
    */
   #long: Burst | undefined = undefined;
@@ -206,7 +206,9 @@ export class Outbox implements Consumer {
    * The following do not count towards `outboxBytesMax`:
    * - The messages of the current turn. Node and Deno report them as buffered until the next turn, even if
    *   the client reads fast.
-   * - One burst of `outboxBytesMax` bytes or more, such as a single long message.
+   * - One burst of `outboxBytesMax` bytes or more, such as a single long message. If the socket passes
+   *   bytes to the kernel in the turn of a burst, all queued messages count as one burst, up to
+   *   `BURST_BYTES_MAX`.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
@@ -506,12 +508,23 @@ export class Outbox implements Consumer {
       const current = this.options.slowConsumer !== "wait";
       const from = Math.max(this.#settledWeight, burst?.to ?? 0);
       const begun: Burst = { from, to: 0, weightMax: BURST_BYTES_MAX, current };
-      if (current) this.#clock.timer(0, () => void (begun.current = false));
+      if (current) this.#endAfterTurn(begun);
       this.#burst = burst = begun;
     }
     burst.to = this.#acceptedWeight;
     // Messages from another node queue up behind a long one, and then arrive in the same turn as its end.
     burst.weightMax = Math.max(burst.weightMax, weight + this.options.outboxBytesMax);
+  }
+
+  #endAfterTurn(burst: Burst): void {
+    const { leftBytes } = this;
+    this.#clock.timer(0, () => {
+      burst.current = false;
+      if (this.#weight < this.options.outboxBytesMax || this.#weight > BURST_BYTES_MAX) return;
+      // On Deno, and with TLS on Node, each write takes a turn. So only `sinkBytesMax` bytes leave per turn,
+      // however fast the client reads, while megabytes per turn may arrive from another node.
+      if (this.leftBytes > leftBytes) this.#long = { ...burst, from: this.#settledWeight };
+    });
   }
 
   get #settledWeight(): number {

@@ -130,6 +130,34 @@ describe("a burst of messages in one turn", () => {
   });
 });
 
+describe("a burst of messages over several turns", () => {
+  const quarter = "x".repeat(262_144);
+
+  /** Sends 1.25 MiB in each turn. The socket finishes one write per turn, like a TLS socket of Node. */
+  async function afterTurns(turns: number): Promise<Fixture> {
+    const fixture = new Fixture(0);
+    for (let turn = 0; turn < turns; turn++) {
+      for (let index = 0; index < 5; index++) fixture.send(quarter);
+      fixture.sink.flush();
+      await fixture.clock.advance(0);
+    }
+    return fixture;
+  }
+
+  test("a client whose socket takes data in every turn is too slow only when 16 MiB are queued", async () => {
+    expect((await afterTurns(15)).sink.closedWith).toBe(undefined);
+    expect((await afterTurns(17)).sink.closedWith?.code).toBe(4008);
+  });
+
+  test("a client that stops reading during a burst is too slow after outboxBytesMax more bytes", async () => {
+    const fixture = await afterTurns(4);
+    await fixture.sendInTurns(quarter, quarter, quarter, quarter);
+    expect(fixture.sink.closedWith).toBe(undefined);
+    fixture.send("too much");
+    expect(fixture.sink.closedWith?.code).toBe(4008);
+  });
+});
+
 describe("a message that the queue does not limit", () => {
   test("a slow client is not disconnected for a message that is exempt from outboxBytesMax", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000 });

@@ -41,6 +41,12 @@ export class FakeSink implements ConnectionSink {
     this.closedWith ??= { code, reason };
   }
 
+  /** Passes all buffered messages to the client now. */
+  flush(): void {
+    this.#take(Infinity);
+    this.onDrain?.();
+  }
+
   /** Breaks the connection. Buffered messages are lost. */
   cut(): void {
     this.closedWith ??= { code: 1006, reason: "" };
