@@ -21,11 +21,11 @@ import type { Joined, Published, PublishOptions, RouterOptions } from "../router
 import { checkClose, checkId } from "../router/checks.ts";
 import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
-import type { ClusterRouter } from "../router/router.ts";
 import { Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
 import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import {
   type Channel,
+  CHANNEL_LISTS_PORT,
   CHANNEL_REQUESTS_PORT,
   type ChannelPublishOptions,
   type ChannelsOptions,
@@ -48,7 +48,6 @@ export interface ChannelsContext {
     Directory,
     "joining" | "localConnection" | "localConnections" | "lookup" | "resolve"
   >;
-  readonly router: Pick<ClusterRouter, "closeConnection">;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom">;
   readonly clock: Clock;
@@ -68,11 +67,23 @@ export interface SubscribeOptions extends MemberOptions {
   readonly presence?: boolean;
 }
 
+interface CloseRequest {
+  readonly audience: string;
+  readonly code: number;
+  readonly reason: string;
+}
+
 export class Channels {
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
+  /** The requests for `add()`, `remove()` and `User.close()`. */
   readonly #requests: ChannelRequests;
+  /**
+   * The requests that list or count members. Clients can cause thousands of them. If they shared
+   * the limits of `#requests`, a client could block its own removal.
+   */
+  readonly #listRequests: ChannelRequests;
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   readonly #feeds: Feeds;
@@ -92,6 +103,13 @@ export class Channels {
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
+    // Must be registered before the publisher. When a full lane has room again, the services refill it in the
+    // order of their registration, so a flood of publications would starve these requests.
+    this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, {
+      add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
+      remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
+      close: (args) => this.#closeHere(args as CloseRequest),
+    });
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -102,20 +120,11 @@ export class Channels {
       options,
       joined,
     });
-    this.#requests = new ChannelRequests({
-      links,
-      port: CHANNEL_REQUESTS_PORT,
-      clock,
-      logger,
-      options,
-      joined,
-    }, {
-      add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
-      remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
+    this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (args) => this.#memberLists.page(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
-    this.#memberLists = new MemberLists(context, this.#audiences, this.#requests, this.#feeds);
+    this.#memberLists = new MemberLists(context, this.#audiences, this.#listRequests, this.#feeds);
   }
 
   start(): void {
@@ -135,6 +144,7 @@ export class Channels {
   stop(): void {
     this.#publisher.stop();
     this.#requests.stop();
+    this.#listRequests.stop();
   }
 
   /** Cancels all timers. Must be called after all sessions with other nodes have ended. */
@@ -212,22 +222,38 @@ export class Channels {
       throw new FlotillaError("invalid-option", `cannot use user ${shown(userId)}: it is not a valid userId`);
     }
     const audience = userAudience(userId);
-    const connections = (): Promise<Member[]> => this.#memberLists.ofUser(userId);
     return {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
-      connections,
-      close: async (code = 1000, reason = "") => {
-        checkClose(code, reason);
-        const closing = (await connections()).map(({ connectionId }) =>
-          this.#context.router.closeConnection(connectionId, code, reason)
-        );
-        // A node that does not answer must not fail the whole call. The result counts only the connections
-        // that are known to be closed.
-        const results = await Promise.allSettled(closing);
-        return results.filter((result) => result.status === "fulfilled" && result.value).length;
-      },
+      connections: () => this.#memberLists.ofUser(userId),
+      close: (code = 1000, reason = "") => this.#close({ audience, code, reason }),
     };
+  }
+
+  /**
+   * Tells the nodes to close a user's connections. Each node gets a single request, so an overloaded node closes
+   * the connections even if its answer comes too late.
+   */
+  async #close(request: CloseRequest): Promise<number> {
+    checkClose(request.code, request.reason);
+    await this.#context.joined();
+    const counts = await Promise.all(
+      this.#audiences.nodesOf(request.audience).map(async (nodeId) => {
+        try {
+          return await this.#requests.call(nodeId, "close", request) as number;
+        } catch (thrown) {
+          if (hasCode(thrown, "not-running")) throw thrown;
+          return 0;
+        }
+      }),
+    );
+    return counts.reduce((sum, count) => sum + count, 0);
+  }
+
+  #closeHere({ audience, code, reason }: CloseRequest): number {
+    const connections = [...this.#audiences.of(audience)];
+    for (const { outbox } of connections) outbox.close(code, reason);
+    return connections.length;
   }
 
   /** See `Channel.members`. */
@@ -253,7 +279,7 @@ export class Channels {
     const names = this.#audiences.names(channelAudience(prefix), channelAudience(after), limit);
     const counts = new Map(names.map((name) => [name, 0]));
     const count = async (nodeId: string): Promise<void> => {
-      const here = await this.#requests.call(nodeId, "counts", names) as number[];
+      const here = await this.#listRequests.call(nodeId, "counts", names) as number[];
       names.forEach((name, index) => counts.set(name, (counts.get(name) ?? 0) + (here[index] ?? 0)));
     };
     const nodeIds = new Set(names.flatMap((name) => this.#audiences.nodesOf(name)));

@@ -14,6 +14,7 @@ export type { Member, MessageInfo };
 export const SUBSCRIPTIONS_PORT = 9;
 export const MEMBERS_PORT = 10;
 export const CHANNEL_REQUESTS_PORT = 11;
+export const CHANNEL_LISTS_PORT = 12;
 
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;
@@ -130,7 +131,7 @@ export interface User {
   connections(): Promise<Member[]>;
   /**
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
-   * default.
+   * default. If a node does not answer in time, its connections are not counted and may still be open.
    */
   close(code?: number, reason?: string): Promise<number>;
 }

@@ -57,10 +57,7 @@ export class MemberLists {
     this.#feeds = feeds;
   }
 
-  /**
-   * Lists a user's connections. Skips an overloaded node instead of rejecting, so that `User.close()` can
-   * still close the user's connections on the remaining nodes.
-   */
+  /** Lists a user's connections. Skips overloaded and unreachable nodes. */
   ofUser(userId: string): Promise<Member[]> {
     return this.#listed(userAudience(userId), (thrown) => {
       if (hasCode(thrown, "not-running")) throw thrown;

@@ -102,7 +102,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   #stopping: Promise<DrainReport> | undefined;
 
   constructor(parts: ClusterParts) {
-    const { links, directory, router, outboxes, raft, options } = parts;
+    const { links, directory, outboxes, raft, options } = parts;
     const { clock, logger } = options;
     this.#parts = parts;
     this.nodeId = links.nodeId;
@@ -118,7 +118,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#channels = new Channels({
       links,
       directory,
-      router,
       memory: outboxes.memory,
       clock,
       random: options.random,

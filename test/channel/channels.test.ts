@@ -963,6 +963,46 @@ describe("users", () => {
     expect(await sim.settle(cluster.user("ann").close())).toBe(1);
   });
 
+  test("a flood of members() calls does not prevent remove() or user().close()", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("1", Infinity, { userId: "eve" });
+    // At most 10,000 requests to one node may be in flight.
+    const rooms = Array.from({ length: 10_000 }, (_, index) => `news-${index}`);
+    for (const room of rooms) b.cluster.channel(room).on("message", () => {});
+    await sim.settle(b.cluster.channel("news").add("1"));
+    sim.hub.setFaults({ latencyMs: 20 });
+    for (const room of rooms) void codeOf(a.cluster.channel(room).members());
+    await sim.clock.advance(1);
+    const calls = [codeOf(a.cluster.channel("news").remove("1")), a.cluster.user("eve").close()];
+    expect(await sim.settle(Promise.all(calls))).toEqual(["resolved", 1]);
+  });
+
+  test("a flood of publications does not prevent user().close()", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    // So many requests do not fit into the room that the publications leave on the link.
+    const users = Array.from({ length: 1_000 }, (_, index) => `user-${index}`);
+    const sinks = users.map((userId) => b.connect(userId, Infinity, { userId }));
+    b.cluster.channel("news").on("message", () => {});
+    await sim.clock.advance(10);
+    sim.hub.setFaults({ bytesPerSecond: 1_500_000 });
+    for (let count = 0; count < 2_400; count++) void a.cluster.channel("news").publish(new Uint8Array(5_000));
+    await sim.settle(Promise.all(users.map((userId) => a.cluster.user(userId).close())));
+    expect(sinks.filter(({ closedWith }) => closedWith === undefined).length).toBe(0);
+  });
+
+  test("user().close() closes the connections on a node that answers too late", async () => {
+    await using it = await world({ deliveryTimeoutMs: 100 });
+    const { sim, a, b } = it;
+    const eve = b.connect("1", Infinity, { userId: "eve" });
+    await sim.clock.advance(10);
+    sim.hub.setFaults({ latencyMs: 200 });
+    expect(await sim.settle(a.cluster.user("eve").close(4_001))).toBe(0);
+    await sim.clock.advance(1_000);
+    expect(eve.closedWith?.code).toBe(4_001);
+  });
+
   test("all connections of a user can be listed, reached with one message, and closed", async () => {
     await using it = await world();
     const { sim, a, b, c } = it;
