@@ -196,7 +196,7 @@ export interface Published {
   readonly unknown: number;
 }
 
-/** A connection that is subscribed to a channel. */
+/** A connection that is subscribed to a channel. With `presence`, it may have closed: see `leaveDelayMs`. */
 export interface Member {
   readonly connectionId: string;
   /** The userId that `authenticate` returned for the connection. Null if there is none. */

@@ -267,10 +267,10 @@ export class Channels {
   }
 
   /**
-   * Returns the first `limit` channels in the order of their names, each with its number of members. Each
-   * returned name begins with `prefix` and sorts after `after`. A channel stays in the list for one second
-   * after its last subscriber or listener has gone. Like `Channel.members`, skips nodes that time out, and
-   * rejects with `backpressure` or `not-running`.
+   * Returns the first `limit` channels in the order of their names, each with its number of connected
+   * members. Each returned name begins with `prefix` and sorts after `after`. A channel stays in the list for
+   * one second after its last subscriber or listener has gone. Like `Channel.members`, skips nodes that time
+   * out, and rejects with `backpressure` or `not-running`.
    */
   async list(
     { prefix = "", after = "", limit }: { prefix?: string; after?: string; limit: number },

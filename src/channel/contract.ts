@@ -103,7 +103,8 @@ export interface Channel {
    * too overloaded to answer, and with `not-running` if this node shuts down during the query.
    *
    * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, unless its user has
-   * another connection in the channel.
+   * another connection in the channel. `remove()` does not shorten this time, and resolves with false. A node
+   * or guest that started after the disconnect does not list the member.
    */
   members(): Promise<Member[]>;
   /**
