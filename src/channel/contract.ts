@@ -110,6 +110,9 @@ export interface Channel {
   /**
    * Calls `listener` for each message that is published in the channel, on any node. The returned function
    * removes the listener.
+   *
+   * Other nodes learn of the listener after a short delay, usually a few milliseconds. The listener may miss
+   * messages that they publish before then.
    */
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**
