@@ -259,7 +259,8 @@ export interface ClientChannel {
    * with `backpressure` if a node is too overloaded to answer. Also rejects like `FlotillaClient.request()`,
    * for example with `node-lost` if the client reconnects to another node before the list arrives.
    *
-   * In a channel with `presence`, a disconnected user stays in the list for `leaveDelayMs`.
+   * In a channel with `presence`, a disconnected user stays in the list for `leaveDelayMs`. In other channels,
+   * the list omits the connections of nodes that do not answer in time.
    */
   members(): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;

@@ -87,7 +87,8 @@ export interface Identity {
   readonly userId?: string;
   /**
    * Channels to which the connection is subscribed as soon as it is open, by name, for example
-   * `{ "room:42": { info: { name: "Ann" } } }`. `authorize` is not asked about them.
+   * `{ "room:42": { info: { name: "Ann" } } }`. These subscriptions need no permission from `authorize`, but
+   * the actions `publish` and `presence` still do.
    */
   readonly channels?: Readonly<Record<string, MemberOptions>>;
   /** Key-value pairs that describe the client. They are stored on the node that owns the connection. */
