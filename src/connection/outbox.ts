@@ -106,7 +106,8 @@ interface Burst {
   /** The weight at which the burst is full. A very long message raises it above `BURST_BYTES_MAX`. */
   weightMax: number;
   /**
-   * Whether this burst began in the current turn of the event loop. Always false with `slowConsumer: "wait"`.
+   * Whether this burst began in the current turn of the event loop. With `slowConsumer: "wait"`, true only if
+   * the burst began with a publication.
    */
   current: boolean;
 }
@@ -242,12 +243,19 @@ export class Outbox implements Consumer {
     this.#accept(data, bytes, done, remainingMs, bounded);
   }
 
+  /** Like `send()`, for a publication or broadcast. These have no deadline and are never retried. */
+  sendPublication(data: string | Bytes, bytes: number, done: (outcome: SendOutcome) => void): void {
+    if (this.#state !== "open") return done("closed");
+    this.#accept(data, bytes, done, Infinity, true, true);
+  }
+
   #accept(
     data: string | Bytes,
     bytes: number,
     done: Entry["done"],
     remainingMs: number,
     bounded: boolean,
+    isPublication = false,
   ): void {
     const state = this.#state;
     if (bounded && this.full) return this.#refuse(done);
@@ -265,7 +273,7 @@ export class Outbox implements Consumer {
     this.#heldBytes += heldBytes;
     this.#totalHeldBytes += heldBytes;
     if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
-    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst(weight);
+    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst(weight, isPublication);
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
@@ -500,12 +508,13 @@ export class Outbox implements Consumer {
    * Adds the message that was just accepted to `#burst`, which groups the messages of one turn of the event
    * loop.
    */
-  #extendBurst(weight: number): void {
+  #extendBurst(weight: number, isPublication: boolean): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
       // Normally, a burst is exempt from `outboxBytesMax` until its turn ends (see `full`). The policy
-      // `slowConsumer: "wait"` needs no exemption, because it retries messages that do not fit.
-      const current = this.options.slowConsumer !== "wait";
+      // `slowConsumer: "wait"` retries messages that do not fit, so it needs the exemption only for
+      // publications.
+      const current = isPublication || this.options.slowConsumer !== "wait";
       const from = Math.max(this.#settledWeight, burst?.to ?? 0);
       const begun: Burst = { from, to: 0, weightMax: BURST_BYTES_MAX, current };
       if (current) this.#endAfterTurn(begun);

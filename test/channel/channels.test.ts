@@ -223,6 +223,20 @@ describe("channels", () => {
     },
   );
 
+  test.each(["close", "drop", "wait"] as const)(
+    "with slowConsumer %s, a fast subscriber gets a burst of publications that exceeds outboxBytesMax",
+    async (slowConsumer) => {
+      await using it = await world({ slowConsumer, outboxBytesMax: 1_000 });
+      const { sim, a } = it;
+      const bob = a.connect("bob", 1_000_000);
+      const room = a.cluster.channel("news");
+      await sim.settle(room.add("bob"));
+      await sim.settle(Promise.all(Array.from({ length: 20 }, () => room.publish("x".repeat(200)))));
+      await sim.clock.advance(10);
+      expect(bob.received).toHaveLength(20);
+    },
+  );
+
   test.each(["joins", "a partition"])(
     "an SDK client whose outbox was full during %s is told once that it has missed something",
     async (event) => {
