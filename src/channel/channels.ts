@@ -103,13 +103,6 @@ export class Channels {
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
-    // Must be registered before the publisher. When a full lane has room again, the services refill it in the
-    // order of their registration, so a flood of publications would starve these requests.
-    this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, {
-      add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
-      remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
-      close: (args) => this.#closeHere(args as CloseRequest),
-    });
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -119,6 +112,11 @@ export class Channels {
       clock,
       options,
       joined,
+    });
+    this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, {
+      add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
+      remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
+      close: (args) => this.#closeHere(args as CloseRequest),
     });
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (args) => this.#memberLists.page(args as PageQuery),

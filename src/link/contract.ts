@@ -78,7 +78,8 @@ export interface PeerInfo {
 /**
  * A part of the node that communicates through the links. Each service has a port. This is not a TCP port,
  * but a number in each frame that says which service gets the frame. Services are called in the order of
- * their registration. If a service throws while it handles an event of a session, that session ends.
+ * their registration, but take turns at being first for `writable`. If a service throws while it handles
+ * an event of a session, that session ends.
  */
 export interface LinkService {
   /** A new session has started. */

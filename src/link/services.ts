@@ -1,6 +1,6 @@
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { DownReason, LinkService, Session } from "./contract.ts";
+import type { DownReason, Lane, LinkService, Session } from "./contract.ts";
 
 /**
  * Calls the registered services. If a service throws an error, the error is logged and the other services are
@@ -36,12 +36,27 @@ export class Services {
    * Passes each service to `call`, and skips the remaining services if the session ends. Returns false if a
    * service threw an error.
    */
-  tell(session: Session, call: (service: LinkService) => void): boolean {
+  tell(
+    session: Session,
+    call: (service: LinkService) => void,
+    services: Iterable<LinkService> = this.#byPort.values(),
+  ): boolean {
     let accepted = true;
-    for (const service of this.#byPort.values()) {
+    for (const service of services) {
       if (session.live && !this.#guarded(session, () => call(service))) accepted = false;
     }
     return accepted;
+  }
+
+  /**
+   * Announces that a lane has room again. Starts with the service after `filledBy`, the port that filled the
+   * lane, so that a busy service cannot starve the others. Returns false if a service threw an error.
+   */
+  writable(session: Session, lane: Lane, filledBy: number): boolean {
+    const services = [...this.#byPort.values()];
+    const first = [...this.#byPort.keys()].indexOf(filledBy) + 1;
+    const rotated = [...services.slice(first), ...services.slice(0, first)];
+    return this.tell(session, (service) => service.writable?.(session, lane), rotated);
   }
 
   /** Announces a new session to the services. Returns false if a service threw an error. */

@@ -81,9 +81,9 @@ export class LinkSession implements Session {
   readonly #items: ItemHandler;
   /**
    * The bulk lanes for which `send()` has returned `full`, each with the length of the shortest frame that
-   * was refused.
+   * was refused, and the port that was refused first.
    */
-  readonly #full = new Map<Lane, number>();
+  readonly #full = new Map<Lane, { readonly bytesWanted: number; readonly filledBy: number }>();
   #live = true;
   #space: PacketSpace | undefined;
   #recovery: Recovery | undefined;
@@ -180,7 +180,8 @@ export class LinkSession implements Session {
     const sender = this.#sender(lane);
     const queuedBytes = sender.queuedBytes;
     if (lane !== CONTROL && queuedBytes > 0 && queuedBytes + bytes > this.#node.options.laneQueueBytes) {
-      this.#full.set(lane, Math.min(bytes, this.#full.get(lane) ?? bytes));
+      const { bytesWanted = bytes, filledBy = port } = this.#full.get(lane) ?? {};
+      this.#full.set(lane, { bytesWanted: Math.min(bytes, bytesWanted), filledBy });
       return "full";
     }
     sender.push(port, frame, head);
@@ -466,11 +467,11 @@ export class LinkSession implements Session {
   #announceRoom(): void {
     const bytesMax = this.#node.options.laneQueueBytes;
     // Iterates over a copy, because a service may fill a lane again, which adds the lane back to `#full`.
-    for (const [lane, bytesWanted] of [...this.#full]) {
+    for (const [lane, { bytesWanted, filledBy }] of [...this.#full]) {
       const { queuedBytes } = this.#sender(lane);
       if (queuedBytes > 0 && (queuedBytes * 2 > bytesMax || queuedBytes + bytesWanted > bytesMax)) continue;
       this.#full.delete(lane);
-      const accepted = this.#node.services.tell(this, (service) => service.writable?.(this, lane));
+      const accepted = this.#node.services.writable(this, lane, filledBy);
       if (!accepted && this.#live) this.#link.end("fault");
     }
   }

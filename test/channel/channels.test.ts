@@ -992,6 +992,29 @@ describe("users", () => {
     expect(sinks.filter(({ closedWith }) => closedWith === undefined).length).toBe(0);
   });
 
+  test("a flood of direct messages does not starve requests between nodes", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const ids = Array.from({ length: 200 }, (_, index) => `${index}`);
+    for (const id of ids) b.connect(id);
+    b.cluster.onNodeRequest("ping", () => "pong");
+    await sim.clock.advance(10);
+    sim.hub.setFaults({ bytesPerSecond: 3_000_000 });
+    let isFlooding = true;
+    const floods = ids.map(async (id) => {
+      for (let count = 0; isFlooding && count < 10; count++) {
+        await a.cluster.deliver([id], new Uint8Array(50_000));
+      }
+    });
+    await sim.clock.advance(1);
+    // Together, the requests exceed half a lane, so some of them have to wait for room.
+    const requests = ids.slice(0, 40).map(() => a.cluster.requestNode("b", "ping", new Uint8Array(60_000)));
+    const outcome = await sim.settle(codeOf(Promise.all(requests)));
+    isFlooding = false;
+    await sim.settle(Promise.all(floods));
+    expect(outcome).toBe("resolved");
+  });
+
   test("user().close() closes the connections on a node that answers too late", async () => {
     await using it = await world({ deliveryTimeoutMs: 100 });
     const { sim, a, b } = it;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { Links, LinkService, Session } from "../../src/link/contract.ts";
+import type { Lane, Links, LinkService, Session } from "../../src/link/contract.ts";
 import { CONTROL, LANES, MESSAGES, STREAMS } from "../../src/link/contract.ts";
 import { numbered, numberOf, SimLinks, type SimNode, TEST_PORT } from "../support/sim_links.ts";
 
@@ -228,4 +228,26 @@ describe("a service that calls the links from a callback", () => {
     expect(b.frames().filter(({ byteLength }) => byteLength === 0)).toHaveLength(6);
     await sim.stop();
   });
+});
+
+test("services take turns at refilling a full lane, separately for each lane", async () => {
+  const sim = new SimLinks(1, { faults: { latencyMs: 1 } });
+  const options = { seal: "never", laneQueueBytes: 200_000, laneWindowBytes: 100_000 } as const;
+  const [a, b] = [sim.node("a", options), sim.node("b", options)];
+  const turns = new Map<Lane, number[]>([[MESSAGES, []], [STREAMS, []]]);
+  const flood = (session: Session, lane: Lane, port: number): void => {
+    const ports = turns.get(lane) ?? [];
+    let count = 0;
+    while (ports.length < 6 && session.send(lane, port, new Uint8Array(50_000)) === "sent") count++;
+    if (count > 0) ports.push(port);
+  };
+  for (const port of [21, 22, 23]) {
+    a.links.register(port, { writable: (session, lane) => flood(session, lane, port) });
+    b.links.register(port, {});
+  }
+  await sim.meet(a, b);
+  for (const lane of turns.keys()) flood(a.links.session("b") as Session, lane, 21);
+  await sim.clock.advance(1_000);
+  await sim.stop();
+  for (const ports of turns.values()) expect(ports).toEqual([21, 22, 23, 21, 22, 23]);
 });
