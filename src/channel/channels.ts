@@ -5,7 +5,7 @@ import { decodePublication, encodeMissed, encodeRemoved } from "../client_protoc
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
+import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -30,6 +30,7 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
+  CLOSE_NOTICES_PORT,
   infoOf,
   type Member,
   type MemberOptions,
@@ -38,12 +39,15 @@ import {
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
+import { type Close, RecentCloses } from "./recent_closes.ts";
 
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
+/** How long `User.close()` waits for a node that has no known connections of the user, in ms. */
+const NOTICE_WAIT_MS = 500;
 
 export interface ChannelsContext {
-  readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
+  readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
   readonly directory: Pick<
     Directory,
     "joining" | "localConnection" | "localConnections" | "lookup" | "resolve"
@@ -67,13 +71,12 @@ export interface SubscribeOptions extends MemberOptions {
   readonly presence?: boolean;
 }
 
-interface CloseRequest {
-  readonly audience: string;
-  readonly code: number;
-  readonly reason: string;
+interface CloseRequest extends Close {
+  readonly userId: string;
 }
 
 export class Channels {
+  readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
@@ -84,6 +87,11 @@ export class Channels {
    * the limits of `#requests`, a client could block its own removal.
    */
   readonly #listRequests: ChannelRequests;
+  /**
+   * The `User.close()` requests to nodes without known connections of the user. If they shared the limits of
+   * `#requests`, closing many offline users could leave a connected user open.
+   */
+  readonly #closeNotices: ChannelRequests;
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   readonly #feeds: Feeds;
@@ -118,6 +126,9 @@ export class Channels {
       remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
       close: (args) => this.#closeHere(args as CloseRequest),
     });
+    this.#closeNotices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, {
+      close: (args) => this.#closeHere(args as CloseRequest),
+    });
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (args) => this.#memberLists.page(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
@@ -142,6 +153,7 @@ export class Channels {
   stop(): void {
     this.#publisher.stop();
     this.#requests.stop();
+    this.#closeNotices.stop();
     this.#listRequests.stop();
   }
 
@@ -224,32 +236,43 @@ export class Channels {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
       connections: () => this.#memberLists.ofUser(userId),
-      close: (code = 1000, reason = "") => this.#close({ audience, code, reason }),
+      close: (code = 1000, reason = "") => this.#close({ userId, code, reason }),
     };
   }
 
   /**
    * Tells the nodes to close a user's connections. Each node gets a single request, so an overloaded node closes
-   * the connections even if its answer comes too late.
+   * the connections even if its answer comes too late. All nodes are told, because any of them may be in a
+   * handshake with the user.
    */
   async #close(request: CloseRequest): Promise<number> {
     checkClose(request.code, request.reason);
     await this.#context.joined();
-    const counts = await Promise.all(
-      this.#audiences.nodesOf(request.audience).map(async (nodeId) => {
-        try {
-          return await this.#requests.call(nodeId, "close", request) as number;
-        } catch (thrown) {
-          if (hasCode(thrown, "not-running")) throw thrown;
-          return 0;
-        }
-      }),
+    const { links, clock } = this.#context;
+    const closeAt = async (nodeId: string, requests: ChannelRequests): Promise<number> => {
+      try {
+        return await requests.call(nodeId, "close", request) as number;
+      } catch (thrown) {
+        if (hasCode(thrown, "not-running")) throw thrown;
+        return 0;
+      }
+    };
+    const owners = this.#audiences.nodesOf(userAudience(request.userId));
+    // A request timeout would not do here, because it withdraws a request that is still queued.
+    const givenUp = Promise.withResolvers<number>();
+    const timer = clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
+    const closing = [links, ...links.sessions()].map(({ nodeId }) =>
+      owners.includes(nodeId)
+        ? closeAt(nodeId, this.#requests)
+        : Promise.race([closeAt(nodeId, this.#closeNotices), givenUp.promise])
     );
+    const counts = await Promise.all(closing).finally(() => timer.cancel());
     return counts.reduce((sum, count) => sum + count, 0);
   }
 
-  #closeHere({ audience, code, reason }: CloseRequest): number {
-    const connections = [...this.#audiences.of(audience)];
+  #closeHere({ userId, code, reason }: CloseRequest): number {
+    this.recentCloses.add(userId, { code, reason });
+    const connections = [...this.#audiences.of(userAudience(userId))];
     for (const { outbox } of connections) outbox.close(code, reason);
     return connections.length;
   }
@@ -351,16 +374,16 @@ export class Channels {
   /** Like `Channel.remove`, but does nothing if `sink` is no longer the connection's socket. */
   revoke(connectionId: string, sink: ConnectionSink, name: string): void {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    if (outbox?.sink === sink) this.#expel(outbox, name);
+    if (outbox?.sink === sink) this.#expel(outbox, name, "renewal");
   }
 
   /**
    * Removes a connection from a channel, and withdraws its right to publish there. Returns false if the connection
    * was not subscribed.
    */
-  #expel(outbox: Outbox, name: string): boolean {
+  #expel(outbox: Outbox, name: string, by: RemovedBy): boolean {
     const wasSubscribed = this.#leave(channelAudience(name), outbox, true);
-    const wasWanted = outbox.sink.removedFrom?.(name) === true;
+    const wasWanted = outbox.sink.removedFrom?.(name, by) === true;
     if (outbox.sink.envelope !== undefined && (wasSubscribed || wasWanted)) {
       const frame = encodeRemoved(name);
       // A full outbox must not drop this frame, or the client would believe that it is still subscribed.
@@ -449,7 +472,7 @@ export class Channels {
   #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
     if (outbox === undefined) throw noConnection(connectionId);
-    return this.#expel(outbox, name);
+    return this.#expel(outbox, name, "application");
   }
 
   /** Notifies every SDK client with a channel subscription that it may have missed publications. */

@@ -15,6 +15,7 @@ export const SUBSCRIPTIONS_PORT = 9;
 export const MEMBERS_PORT = 10;
 export const CHANNEL_REQUESTS_PORT = 11;
 export const CHANNEL_LISTS_PORT = 12;
+export const CLOSE_NOTICES_PORT = 13;
 
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;
@@ -132,6 +133,9 @@ export interface User {
   /**
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
    * default. If a node does not answer in time, its connections are not counted and may still be open.
+   *
+   * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. The call
+   * waits at most 500 ms for nodes that have no connections of the user.
    */
   close(code?: number, reason?: string): Promise<number>;
 }

@@ -12,10 +12,10 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    */
   terminate?(): void;
   /**
-   * Called when the application has removed the connection from a channel. Must revoke the client's right to
+   * Called when the connection has been removed from a channel. Must revoke the client's right to
    * publish in that channel. Returns true if the client had requested the subscription.
    */
-  removedFrom?(channel: string): boolean;
+  removedFrom?(channel: string, by: RemovedBy): boolean;
   /**
    * Wraps a binary message of the application, so that an SDK client can distinguish it from frames of the
    * protocol (`client_protocol.ts`). Undefined for other clients, which get plain messages.
@@ -58,3 +58,6 @@ export interface ConnectionDetails {
   /** Names and values that the application has set for the connection. */
   readonly tags: Readonly<Record<string, string>>;
 }
+
+/** What removed a connection from a channel: a call of `remove()`, or new credentials with fewer rights. */
+export type RemovedBy = "application" | "renewal";

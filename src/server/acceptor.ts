@@ -65,11 +65,12 @@ export function acceptor(
     webSocket: ServerWebSocket | BunWebSocket,
     { url, remote, offer }: ReadHandshake,
     identity: Identity | null,
+    closeCount: number,
   ): void => {
     // On Deno and Bun, the socket does not show which subprotocol the application accepted, so fall back to
     // the first subprotocol that the client offered.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
-    const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk };
+    const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk, closeCount };
     const wished = new URL(url).searchParams.get("id");
     const admission = admissionOf(identity, wished === identity?.connectionId ? wished : null, serving);
     const wanted: WantedUpgrade = {
@@ -85,11 +86,12 @@ export function acceptor(
       throw new FlotillaError("invalid-option", `cannot accept ${shown(webSocket)}: it is not a WebSocket`);
     }
     const read = readHandshake(handshake);
+    const closeCount = serving.channels.recentCloses.count;
     // On Deno, the socket stays CONNECTING until the upgrade response has been sent.
     if (!("addEventListener" in webSocket) || webSocket.readyState !== CONNECTING) {
-      return take(webSocket, read, identity);
+      return take(webSocket, read, identity, closeCount);
     }
-    webSocket.addEventListener("open", () => take(webSocket, read, identity));
+    webSocket.addEventListener("open", () => take(webSocket, read, identity, closeCount));
   };
 }
 

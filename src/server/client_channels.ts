@@ -238,14 +238,14 @@ export class ClientChannels {
 
   /**
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
-   * identity adds, and ends subscriptions that are no longer allowed.
+   * identity adds, and ends subscriptions that are no longer allowed. For `removed`, see `ClientRights.renew`.
    *
    * If `authorize` throws or times out, closes the connection, so that the SDK reconnects and subscribes
    * again. The SDK would not retry if only the subscription were ended.
    */
-  async renewed(identity: Identity): Promise<void> {
+  async renewed(identity: Identity, removed: Iterable<string> = []): Promise<void> {
     const earlier = [...this.#subscribed];
-    const added = this.#rights.renew(identity).filter((channel) => !this.#subscribed.has(channel))
+    const added = this.#rights.renew(identity, removed).filter((channel) => !this.#subscribed.has(channel))
       .map((channel) => [channel, this.#wishFor(channel)] as const);
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.

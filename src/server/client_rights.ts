@@ -55,15 +55,20 @@ export class ClientRights {
 
   /**
    * Replaces the client's identity and clears the cached rights. Returns the channels that the new identity
-   * lists and the old one did not.
+   * lists and the old one did not. The identity does not grant the channels in `removed`, because
+   * `authenticate` may have listed them before the application revoked them.
    */
-  renew(identity: Identity): string[] {
+  renew(identity: Identity, removed: Iterable<string>): string[] {
     const earlier = this.#given;
     this.#identity = identity;
     this.#renewals++;
     this.#rights.clear();
     this.#revocations++;
     this.#given = givenBy(identity);
+    for (const channel of removed) {
+      if (earlier.has(channel)) this.revoke(channel);
+      else this.#given.delete(channel);
+    }
     return [...this.#given.keys()].filter((channel) => !earlier.has(channel));
   }
 

@@ -18,7 +18,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
+import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
 import { type Admission, identify, originAllowed } from "./admission.ts";
 import { asChannelError, ClientChannels } from "./client_channels.ts";
@@ -94,8 +94,9 @@ export function clientRoute(
     const messageBytesMax = Math.min(context.messageBytes, serving.messageBytesMax);
     const identifyIn = (request: Request): Promise<Admission> =>
       identify(request, context.remote, serving, options.authenticate);
+    const closeCount = serving.channels.recentCloses.count;
     const admission = await identifyIn(c.req.raw);
-    const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax };
+    const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
     return upgrade(c, opener(cluster, options, replies, admission, arrival, identifyIn), {
       ...socketOptions(arrival),
       protocol,
@@ -138,10 +139,13 @@ export function opener(
   };
   return (socket) => {
     const events = open(socket);
-    const renewed = (identity: Identity): void => {
-      if (events instanceof ClientEvents) events.renewed(identity);
-    };
-    return new Expiry(events, socket, { ...authorization, renewed }, cluster.serving);
+    const client = events instanceof ClientEvents ? events.client : undefined;
+    const expiry = new Expiry(events, socket, {
+      ...authorization,
+      renewed: (identity, removed) => client?.renewed(identity, removed),
+    }, cluster.serving);
+    if (client !== undefined) client.expiry = expiry;
+    return expiry;
   };
 }
 
@@ -170,6 +174,8 @@ export interface Arrival {
   readonly remote: Pick<RemoteAddress, "address" | "port"> | undefined;
   /** The longest message that the client may send, in bytes. */
   readonly messageBytesMax: number;
+  /** The value of `RecentCloses.count` when the handshake began. */
+  readonly closeCount: number;
 }
 
 /**
@@ -200,6 +206,13 @@ function admit(
   const requestUrl = isSdk ? undefined : urlToRepeat(url);
   const { connectionId, ownId, identity } = admission;
   const { userId = null, tags = NO_TAGS } = identity;
+  const { recentCloses } = cluster.serving.channels;
+  const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
+  if (close !== undefined) {
+    cluster.serving.countRejection("unauthorized");
+    socket.close(close.code, close.reason);
+    return NO_EVENTS;
+  }
   // An SDK client adds its id to the redirect URL itself. For other clients, this node adds the id.
   const idToKeep = ownId && !isSdk ? connectionId : null;
   const goodbye = cluster.serving.turnAway(endpoint, idToKeep, requestUrl);
@@ -230,26 +243,22 @@ function admit(
  * each client.
  */
 class ClientEvents implements SocketEvents {
-  readonly #client: Client;
+  readonly client: Client;
 
   constructor(client: Client) {
-    this.#client = client;
+    this.client = client;
   }
 
   message(data: string | Uint8Array<ArrayBuffer>): void {
-    return this.#client.received(data) as void;
+    return this.client.received(data) as void;
   }
 
   drain(): void {
-    this.#client.onDrain?.();
+    this.client.onDrain?.();
   }
 
   close(code: number): void {
-    this.#client.ended(code);
-  }
-
-  renewed(identity: Identity): void {
-    this.#client.renewed(identity);
+    this.client.ended(code);
   }
 }
 
@@ -257,6 +266,8 @@ class ClientEvents implements SocketEvents {
 class Client implements ConnectionSink {
   onDrain: (() => void) | undefined = undefined;
   messagesIn = 0;
+  /** Undefined if the client's credentials do not expire. */
+  expiry: Expiry | undefined = undefined;
   readonly envelope: ((message: Bytes) => Bytes) | undefined;
   readonly requestUrl: string | undefined;
   readonly #cluster: ServedCluster;
@@ -440,15 +451,16 @@ class Client implements ConnectionSink {
     this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
   }
 
-  removedFrom(channel: string): boolean {
+  removedFrom(channel: string, by: RemovedBy): boolean {
+    if (by === "application") this.expiry?.removedFrom(channel);
     return this.#ownChannels?.removedFrom(channel) === true;
   }
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */
-  renewed(identity: Identity): void {
+  renewed(identity: Identity, removed: Iterable<string>): void {
     const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
     this.#identity = identity;
-    void channels?.renewed(identity);
+    void channels?.renewed(identity, removed);
   }
 
   ended(code: number): void {

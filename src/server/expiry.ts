@@ -36,8 +36,11 @@ export interface Authorization {
   readonly headers: Headers;
   /** Authenticates renewed credentials. Undefined if the client cannot renew its credentials. */
   readonly identify: ((request: Request) => Promise<Admission>) | undefined;
-  /** Called when the client's new credentials have been accepted. */
-  readonly renewed: (identity: Identity) => void;
+  /**
+   * Called when the client's new credentials have been accepted. `removed` lists the channels from which the
+   * application removed the client while `authenticate` was running.
+   */
+  readonly renewed: (identity: Identity, removed: Iterable<string>) => void;
 }
 
 /**
@@ -61,6 +64,8 @@ export class Expiry implements SocketEvents {
   #lastReceived = 0;
   /** The sequence number of the last renewal accepted. */
   #lastAccepted = 0;
+  /** For each renewal in progress, the channels from which the client was removed since the renewal began. */
+  #removals: Set<string>[] = [];
   #ended = false;
 
   constructor(
@@ -100,6 +105,11 @@ export class Expiry implements SocketEvents {
     this.#events.close(code, reason);
   }
 
+  /** Must be called when the application has removed the client from a channel. */
+  removedFrom(channel: string): void {
+    for (const removed of this.#removals) removed.add(channel);
+  }
+
   #wait(): void {
     const leftMs = this.#expiresAt - this.#serving.clock.wallTime();
     const untilRenewalMs = Math.max(leftMs - RENEW_BEFORE_MS, leftMs / 2);
@@ -128,7 +138,10 @@ export class Expiry implements SocketEvents {
     const kept = [...renewed.searchParams].filter(([name]) => !Object.hasOwn(query, name));
     renewed.search = new URLSearchParams([...kept, ...Object.entries(query)]).toString();
     const number = ++this.#lastReceived;
+    const removed = new Set<string>();
+    this.#removals.push(removed);
     const admission = await identify?.(new Request(renewed.href, { headers }));
+    this.#removals = this.#removals.filter((other) => other !== removed);
     if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;
     // The new credentials must have the same connectionId and userId as the old ones. Otherwise, a signed-in
     // client could keep its connection open by renewing with anonymous credentials.
@@ -136,7 +149,7 @@ export class Expiry implements SocketEvents {
     if (admission.identity.userId !== identity.userId) return;
     this.#lastAccepted = number;
     this.#expiresAt = admission.expiresAt;
-    this.#authorization.renewed(admission.identity);
+    this.#authorization.renewed(admission.identity, removed);
     this.#timer?.cancel();
     if (admission.expiresAt !== Infinity) this.#wait();
   }

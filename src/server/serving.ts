@@ -64,7 +64,14 @@ export interface Serving {
   /** The channel operations performed on behalf of this node's clients. */
   readonly channels: Pick<
     Channels,
-    "subscribe" | "paceSubscriptions" | "unsubscribe" | "revoke" | "publish" | "membersJson" | "list"
+    | "subscribe"
+    | "paceSubscriptions"
+    | "unsubscribe"
+    | "revoke"
+    | "publish"
+    | "membersJson"
+    | "list"
+    | "recentCloses"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

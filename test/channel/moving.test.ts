@@ -101,6 +101,7 @@ test("a node that shuts down while joining does not close a subscribing client a
       isSdk: false,
       remote: undefined,
       messageBytesMax: 100,
+      closeCount: 0,
     },
   );
   const closeCodes: number[] = [];
@@ -124,7 +125,14 @@ test("a restarted node does not publish a message again if the client's retry is
       { authorize: () => true },
       new Replies(sim.clock),
       { admitted: true, connectionId: "ann", ownId: false, identity: {}, expiresAt: Infinity },
-      { url: "ws://a/ws", headers: new Headers(), isSdk: true, remote: undefined, messageBytesMax: 100 },
+      {
+        url: "ws://a/ws",
+        headers: new Headers(),
+        isSdk: true,
+        remote: undefined,
+        messageBytesMax: 100,
+        closeCount: 0,
+      },
     )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} });
   const data = encodePublish("news", "hi");
   const request = { number: 1, sender: new Uint8Array(12), topic: TOPIC.publish, data };

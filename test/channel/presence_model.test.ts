@@ -247,7 +247,14 @@ class World {
     this.#log(`${connectionId} connects to ${node.cluster.nodeId}`);
     const admission = admissionOf({ connectionId, userId: tab.userId }, null, node.cluster.serving);
     const { url } = socket;
-    const arrival = { url, headers: new Headers(), isSdk: true, remote: undefined, messageBytesMax: 9_999 };
+    const arrival = {
+      url,
+      headers: new Headers(),
+      isSdk: true,
+      remote: undefined,
+      messageBytesMax: 9_999,
+      closeCount: 0,
+    };
     const open = opener(node.cluster, {}, node.replies, admission, arrival);
     const events = open({ bufferedBytes: 0, send, close, terminate: close });
   }

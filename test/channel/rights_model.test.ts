@@ -49,6 +49,10 @@ interface Connection {
    * or the application called `add()`. Cleared by `unsubscribe()` and `remove()`.
    */
   readonly reasons: Map<string, Set<"asked" | "listed" | "added">>;
+  /** The channel of each `remove()` call, in order. */
+  readonly removals: string[];
+  /** The channels in `token.channels` that were granted at some time. A renewal subscribes only to others. */
+  known: string[];
   unanswered: number;
 }
 
@@ -150,6 +154,7 @@ class World {
       remove: () => {
         this.#connection?.reasons.delete(name);
         delete this.#connection?.listed[name];
+        this.#connection?.removals.push(name);
         return room.remove("alice");
       },
       disconnect: () => this.#disconnect(),
@@ -248,19 +253,25 @@ class World {
       token,
       listed: { ...token.channels },
       reasons: new Map(),
+      removals: [],
+      known: Object.keys(token.channels ?? {}),
       unanswered: 0,
     };
     for (const name in token.channels) note(connection, name, "listed");
     const renew = async (request: Request): Promise<Admission> => {
+      const start = connection.removals.length;
       const renewal = await this.#identify(request);
       const next = renewal.admitted ? renewal.identity as Token : token;
       if (!isOpen() || next.number <= connection.token.number) return renewal;
-      for (const name in next.channels) {
-        if (!connection.token.channels?.[name]) note(connection, name, "listed");
-      }
+      const listed = { ...next.channels };
+      for (const name of connection.removals.slice(start)) delete listed[name];
+      for (const name in listed) if (!connection.known.includes(name)) note(connection, name, "listed");
       Object.assign(connection, {
         token: next,
-        listed: { ...next.channels },
+        listed,
+        known: Object.keys(next.channels ?? {}).filter((name) =>
+          name in listed || connection.known.includes(name)
+        ),
         renewedAt: this.#sim.clock.now(),
       });
       return renewal;
@@ -304,6 +315,7 @@ class World {
       isSdk: true,
       remote: REMOTE,
       messageBytesMax: 999,
+      closeCount: 0,
     };
     const handlers = { authorize: (access: ChannelAccess) => this.#authorize(access) };
     const open = opener(this.#node.cluster, handlers, this.#replies, admission, arrival, renew);

@@ -396,6 +396,22 @@ const PROTECTIONS: readonly Guard[] = [
       "a client that has lost the right `subscribe` is closed even if it renews its credentials faster than authorize answers",
   },
   {
+    harm: "a client survives user().close() in an unfinished handshake",
+    file: "src/channel/channels.ts",
+    guard: "this.recentCloses.add(userId, { code, reason });",
+    instead: "",
+    testFile: "test/channel/revocation.test.ts",
+    testName: "user().close() refuses a client whose authenticate is still running, on any node",
+  },
+  {
+    harm: "a client undoes remove() with an unfinished renewal",
+    file: "src/server/expiry.ts",
+    guard: "this.#removals.push(removed);",
+    instead: "",
+    testFile: "test/channel/revocation.test.ts",
+    testName: "a renewal that began before remove() grants all its channels except the removed ones",
+  },
+  {
     harm: "a client keeps its connectionId after its credentials have expired",
     file: "src/server/expiry.ts",
     guard: "if (admission.identity.connectionId !== identity.connectionId) return;",

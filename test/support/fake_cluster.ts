@@ -1,3 +1,4 @@
+import { RecentCloses } from "../../src/channel/recent_closes.ts";
 import type {
   BroadcastOptions,
   ClusterEvents,
@@ -126,6 +127,7 @@ export class FakeCluster implements ServedCluster {
         publish: withoutChannels,
         membersJson: withoutChannels,
         list: withoutChannels,
+        recentCloses: new RecentCloses(),
       },
       countRejection: (kind) => void this.rejected[kind]++,
       listening: (port) => void (this.port = port),

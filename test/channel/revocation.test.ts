@@ -1,0 +1,160 @@
+/** Tests `user().close()` and `remove()` while `authenticate` or a handshake is still in progress. */
+import { describe, expect, test } from "bun:test";
+import { flotillaRoutes, type Identity } from "../../mod.ts";
+import { encodeRenewal, encodeRequest, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
+import type { SocketEvents } from "../../src/lib/socket.ts";
+import type { OpenSocket } from "../../src/server/contract.ts";
+import { FakeSink } from "../support/fake_sink.ts";
+import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+
+interface World extends AsyncDisposable {
+  readonly sim: SimCluster;
+  readonly a: SimClusterNode;
+  readonly b: SimClusterNode;
+}
+
+async function world(): Promise<World> {
+  const sim = new SimCluster(7);
+  const [a, b] = [await sim.node("a"), await sim.node("b")];
+  await sim.whole();
+  await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready, 10_000);
+  return { sim, a, b, [Symbol.asyncDispose]: () => sim.stop() };
+}
+
+/**
+ * Starts the handshake of an SDK client, and resolves with a function that opens its socket. Each call of
+ * `authenticate` returns the next of `identities`.
+ */
+async function handshake(
+  node: SimClusterNode,
+  ...identities: (Identity | Promise<Identity>)[]
+): Promise<() => { sink: FakeSink; events: SocketEvents }> {
+  const upgraded = Promise.withResolvers<OpenSocket>();
+  const flotilla = {
+    remote: { address: "127.0.0.1", port: 1 },
+    loopbackOnly: true,
+    messageBytes: 1_000,
+    refusal: () => undefined,
+    upgrade(open: OpenSocket): Response {
+      upgraded.resolve(open);
+      return new Response();
+    },
+  };
+  const headers = { upgrade: "websocket", "sec-websocket-protocol": SUBPROTOCOL };
+  await flotillaRoutes(node.cluster, {
+    authenticate: () => identities.shift() ?? null,
+    authorize: () => false,
+  })
+    .fetch(new Request("http://localhost/ws", { headers }), { flotilla });
+  const open = await upgraded.promise;
+  return () => {
+    const sink = Object.assign(new FakeSink(node.clock), { terminate: () => {} });
+    return { sink, events: open(sink) };
+  };
+}
+
+describe("user().close()", () => {
+  test("user().close() refuses a client whose authenticate is still running, on any node", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const eve = Promise.withResolvers<Identity>();
+    const handshakes = [handshake(a, eve.promise), handshake(b, eve.promise)];
+    await sim.clock.advance(1);
+    expect(await sim.settle(a.cluster.user("eve").close(4_321, "banned"))).toBe(0);
+    eve.resolve({ userId: "eve" });
+    for (const open of await Promise.all(handshakes)) {
+      expect(open().sink.closedWith).toEqual({ code: 4_321, reason: "banned" });
+    }
+    expect(await sim.settle(b.cluster.user("eve").connections())).toEqual([]);
+  });
+
+  test("user().close() refuses a stalled handshake, but not a later one or that of another user", async () => {
+    await using it = await world();
+    const { a } = it;
+    const handshakes = [await handshake(a, { userId: "eve" }), await handshake(a, { userId: "ann" })];
+    await it.sim.settle(a.cluster.user("eve").close());
+    handshakes.push(await handshake(a, { userId: "eve" }));
+    expect(handshakes.map((open) => open().sink.closedWith?.code)).toEqual([1_000, undefined, undefined]);
+  });
+
+  test("a user has to connect again if the node has forgotten a close() that arrived during the handshake", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    await sim.settle(b.cluster.shutdown());
+    const handshakes = [await handshake(a, { userId: "0" }), await handshake(a, {})];
+    await sim.settle(Promise.all(Array.from({ length: 10_001 }, (_, id) => a.cluster.user(`${id}`).close())));
+    handshakes.push(await handshake(a, { userId: "0" }));
+    expect(handshakes.map((open) => open().sink.closedWith?.code)).toEqual([1_011, undefined, undefined]);
+  });
+
+  test("a slow node without connections of the user delays close() only briefly, and still applies it", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    a.connect("1", Infinity, { userId: "eve" });
+    const open = await handshake(b, { userId: "eve" });
+    sim.hub.setFaults({ latencyMs: 1_000 });
+    const start = sim.clock.now();
+    expect(await sim.settle(a.cluster.user("eve").close())).toBe(1);
+    expect(sim.clock.now() - start).toBeLessThan(1_000);
+    await sim.clock.advance(2_000);
+    expect(open().sink.closedWith?.code).toBe(1_000);
+  });
+
+  test("closing 10,000 offline users does not prevent closing a connected user", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("1", Infinity, { userId: "eve" });
+    await sim.clock.advance(10);
+    for (let id = 0; id < 10_000; id++) a.cluster.user(`${id}`).close().catch(() => {});
+    expect(await sim.settle(a.cluster.user("eve").close())).toBe(1);
+  });
+});
+
+describe("remove()", () => {
+  test("a renewal that began before remove() grants all its channels except the removed ones", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
+    const renewed = { ...eve, channels: { old: {}, new: {}, other: {} } };
+    const slow = Promise.withResolvers<Identity>();
+    const { events } = (await handshake(a, { ...eve, channels: { old: {} } }, slow.promise, renewed))();
+    const request = {
+      ageMs: 0,
+      sender: new Uint8Array(12),
+      topic: TOPIC.subscribe,
+      data: '{"channel":"old"}',
+    };
+    let number = 0;
+    /** Subscribes to `old`, and returns the number of members of each channel. */
+    const counts = async (): Promise<number[]> => {
+      await sim.clock.advance(10);
+      events.message(encodeRequest({ ...request, number: ++number }));
+      await sim.clock.advance(10);
+      const lists = Object.keys(renewed.channels).map((name) => a.cluster.channel(name).members());
+      return (await sim.settle(Promise.all(lists))).map(({ length }) => length);
+    };
+    await sim.clock.advance(800);
+    events.message(encodeRenewal({}));
+    for (const name of ["old", "new"]) await sim.settle(a.cluster.channel(name).remove("eve"));
+    slow.resolve(renewed);
+    expect(await counts()).toEqual([0, 0, 1]);
+    events.message(encodeRenewal({}));
+    expect(await counts()).toEqual([1, 1, 1]);
+  });
+
+  test("a renewal can grant a channel that an overlapping earlier renewal has withdrawn", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
+    const member = { ...eve, channels: { news: {} } };
+    const slow = Promise.withResolvers<Identity>();
+    const { events } = (await handshake(a, member, eve, slow.promise))();
+    await sim.clock.advance(800);
+    events.message(encodeRenewal({}));
+    events.message(encodeRenewal({}));
+    await sim.clock.advance(10);
+    slow.resolve(member);
+    await sim.clock.advance(10);
+    expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
+  });
+});
