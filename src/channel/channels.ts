@@ -468,7 +468,7 @@ export class Channels {
    * single `missed` frame once the outbox is writable, so that the client reloads the member list.
    */
   #notify(outbox: Outbox, frame: Bytes): void {
-    outbox.send(frame, frame.byteLength, (outcome) => {
+    outbox.sendOnce(frame, frame.byteLength, (outcome) => {
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
       this.#lagging.add(outbox);
       outbox.whenWritable(() => {

@@ -107,7 +107,7 @@ interface Burst {
   weightMax: number;
   /**
    * Whether this burst began in the current turn of the event loop. With `slowConsumer: "wait"`, true only if
-   * the burst began with a publication.
+   * the burst began with a message that cannot be retried.
    */
   current: boolean;
 }
@@ -243,8 +243,8 @@ export class Outbox implements Consumer {
     this.#accept(data, bytes, done, remainingMs, bounded);
   }
 
-  /** Like `send()`, for a publication or broadcast. These have no deadline and are never retried. */
-  sendPublication(data: string | Bytes, bytes: number, done: (outcome: SendOutcome) => void): void {
+  /** Like `send()`, for a message that has no deadline and is never retried, such as a publication. */
+  sendOnce(data: string | Bytes, bytes: number, done: (outcome: SendOutcome) => void): void {
     if (this.#state !== "open") return done("closed");
     this.#accept(data, bytes, done, Infinity, true, true);
   }
@@ -255,7 +255,7 @@ export class Outbox implements Consumer {
     done: Entry["done"],
     remainingMs: number,
     bounded: boolean,
-    isPublication = false,
+    isOnce = false,
   ): void {
     const state = this.#state;
     if (bounded && this.full) return this.#refuse(done);
@@ -273,7 +273,7 @@ export class Outbox implements Consumer {
     this.#heldBytes += heldBytes;
     this.#totalHeldBytes += heldBytes;
     if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
-    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst(weight, isPublication);
+    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst(weight, isOnce);
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
@@ -293,7 +293,7 @@ export class Outbox implements Consumer {
   sendReply(frame: Bytes): boolean {
     let isRefused = false;
     const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
-    if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true);
+    if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true, true);
     return !isRefused;
   }
 
@@ -508,13 +508,13 @@ export class Outbox implements Consumer {
    * Adds the message that was just accepted to `#burst`, which groups the messages of one turn of the event
    * loop.
    */
-  #extendBurst(weight: number, isPublication: boolean): void {
+  #extendBurst(weight: number, isOnce: boolean): void {
     let burst = this.#burst;
     if (burst?.current !== true) {
       // Normally, a burst is exempt from `outboxBytesMax` until its turn ends (see `full`). The policy
-      // `slowConsumer: "wait"` retries messages that do not fit, so it needs the exemption only for
-      // publications.
-      const current = isPublication || this.options.slowConsumer !== "wait";
+      // `slowConsumer: "wait"` retries direct messages that do not fit, so it needs the exemption only for
+      // publications, presence events and replies. A long reply that does not fit is replaced by an error.
+      const current = isOnce || this.options.slowConsumer !== "wait";
       const from = Math.max(this.#settledWeight, burst?.to ?? 0);
       const begun: Burst = { from, to: 0, weightMax: BURST_BYTES_MAX, current };
       if (current) this.#endAfterTurn(begun);

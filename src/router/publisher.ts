@@ -339,7 +339,7 @@ export class Publisher implements LinkService {
           const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
-          outbox.sendPublication(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
+          outbox.sendOnce(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
         } else (waiting ??= []).push(connection);
       }
       // Retries only the remaining connections. If the audience were looked up again, a client that has

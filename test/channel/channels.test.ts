@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { Attendance } from "../../src/channel/attendance.ts";
-import { decodeToClient, KIND } from "../../src/client_protocol.ts";
+import { decodeToClient, encodeReply, KIND } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
@@ -234,6 +234,38 @@ describe("channels", () => {
       await sim.settle(Promise.all(Array.from({ length: 20 }, () => room.publish("x".repeat(200)))));
       await sim.clock.advance(10);
       expect(bob.received).toHaveLength(20);
+    },
+  );
+
+  test.each(["close", "drop", "wait"] as const)(
+    "with slowConsumer %s, a fast subscriber gets a burst of joins that exceeds outboxBytesMax",
+    async (slowConsumer) => {
+      await using it = await world({ ...ROOMS, slowConsumer, outboxBytesMax: 1_000 });
+      const { sim, a } = it;
+      const bob = a.connectSdk("bob", 1_000_000);
+      await sim.settle(a.cluster.serving.channels.subscribe("bob", bob, "room:1", { presence: true }));
+      await sim.clock.advance(10);
+      const before = bob.received.length;
+      const names = Array.from({ length: 20 }, (_, index) => `visitor-${index}`);
+      for (const name of names) a.connect(name);
+      await sim.settle(Promise.all(names.map((name) => a.cluster.channel("room:1").add(name))));
+      await sim.clock.advance(10);
+      expect(bob.received.slice(before).map((frame) => frame[0])).toEqual(names.map(() => KIND.presence));
+    },
+  );
+
+  test.each(["close", "drop", "wait"] as const)(
+    "with slowConsumer %s, a fast client gets a burst of long replies, such as member lists",
+    async (slowConsumer) => {
+      await using it = await world({ slowConsumer, outboxBytesMax: 10_000 });
+      const { sim, a } = it;
+      const bob = a.connectSdk("bob", 1_000_000);
+      const replies = [1, 2, 3, 4].map((number) => encodeReply(number, "x".repeat(6_000)));
+      await sim.settle(
+        Promise.all(replies.map((reply) => a.cluster.serving.reply("bob", bob, Promise.resolve(reply)))),
+      );
+      await sim.clock.advance(10);
+      expect(bob.received.map(({ length }) => length)).toEqual(replies.map(({ length }) => length));
     },
   );
 
