@@ -169,7 +169,8 @@ export interface ClusterOptions {
    * the client's socket is closed. `drop`: the message is not sent, and its outcome is `backpressure`.
    * `wait`: the message waits until the client has read enough, or until its deadline. Publications and
    * broadcasts never wait for one client: with `drop` and `wait`, the slow client misses the message, and its
-   * node is counted in `Published.unknown`. Default `close`.
+   * node is counted in `Published.unknown`. With `wait`, a fast client can also miss a publication, while a
+   * burst of direct messages fills its queue. Default `close`.
    */
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**
