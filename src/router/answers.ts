@@ -1,4 +1,5 @@
 import type { ReplyData } from "../client_protocol.ts";
+import type { Bytes } from "../lib/bytes.ts";
 import type { Outcome } from "../lib/outcome.ts";
 import { CONTROL, MESSAGES, type Session } from "../link/contract.ts";
 import { ROUTER_PORT } from "./contract.ts";
@@ -13,9 +14,12 @@ const RUNS_MAX = 4_096;
  */
 export class Answers {
   readonly #session: Session;
+  readonly #queueReply: (frame: Bytes) => boolean;
   #runs: Run[] = [];
 
-  constructor(session: Session) {
+  /** `queueReply` keeps a reply until the lane has room. It returns false if too much data is waiting. */
+  constructor(session: Session, queueReply: (frame: Bytes) => boolean) {
+    this.#queueReply = queueReply;
     this.#session = session;
   }
 
@@ -41,7 +45,8 @@ export class Answers {
   reply(number: number, data: ReplyData): Outcome | undefined {
     const frame = encodeClientReply(number, data);
     if (frame.byteLength > this.#session.frameBytesMax) return "too-large";
-    return this.#session.send(MESSAGES, ROUTER_PORT, frame) === "full" ? "backpressure" : undefined;
+    if (this.#session.send(MESSAGES, ROUTER_PORT, frame) !== "full") return undefined;
+    return this.#queueReply(frame) ? undefined : "backpressure";
   }
 
   #flush(): void {

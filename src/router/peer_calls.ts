@@ -1,5 +1,6 @@
 import type { ReplyData } from "../client_protocol.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
+import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { OUTCOMES } from "../lib/outcome.ts";
@@ -34,7 +35,8 @@ export class PeerCalls implements Carrier {
   #next = 0;
   /** The `whenWritable()` listener of each slow connection, by handle. */
   readonly #holds = new Map<number, () => void>();
-  readonly #queue = new Set<Group>();
+  /** The calls and the encoded replies of clients that wait for room in the lane. */
+  readonly #queue = new Set<Group | Bytes>();
   /** Maps each queued call to the entry of `#queue` that contains the call. */
   readonly #queued = new Map<Call, Group>();
 
@@ -50,7 +52,7 @@ export class PeerCalls implements Carrier {
   ) {
     this.session = session;
     this.budget = new ByteBudget(waitingBytesMax);
-    this.answers = new Answers(session);
+    this.answers = new Answers(session, (frame) => this.#queueReply(frame));
     this.#clock = clock;
     this.#answered = answered;
   }
@@ -79,14 +81,13 @@ export class PeerCalls implements Carrier {
     else if (result === "ended") { for (const call of calls) this.#answered(call, "unsent"); }
   }
 
-  /** Must be called when the lane accepts frames again. Sends the queued calls. */
+  /** Must be called when the lane accepts frames again. Sends the queued calls and replies. */
   writable(): void {
-    for (const group of this.#queue) {
-      const calls = group.calls.filter((call) => this.#queued.get(call) === group);
-      const delivery = calls[0]?.delivery;
-      if (delivery !== undefined) delivery.remainingMs = Math.max(delivery.expiresAt - this.#clock.now(), 0);
-      if (this.#send(calls) !== "sent") return;
-      for (const call of calls) this.#unqueue(call);
+    for (const entry of this.#queue) {
+      const isSent = entry instanceof Uint8Array
+        ? this.#sendQueuedReply(entry)
+        : this.#sendQueuedCalls(entry);
+      if (!isSent) return;
     }
   }
 
@@ -135,6 +136,7 @@ export class PeerCalls implements Carrier {
     const sent = [...this.#sent.values()];
     const unsent = [...this.#queued.keys()];
     this.#sent.clear();
+    this.#queue.clear();
     for (const call of unsent) this.#unqueue(call);
     for (const call of sent) this.#answered(call, "node-lost");
     for (const call of unsent) this.#answered(call, "unsent");
@@ -157,6 +159,28 @@ export class PeerCalls implements Carrier {
       this.#sent.set(call.number, call);
     }
     return "sent";
+  }
+
+  #sendQueuedCalls(group: Group): boolean {
+    const calls = group.calls.filter((call) => this.#queued.get(call) === group);
+    const delivery = calls[0]?.delivery;
+    if (delivery !== undefined) delivery.remainingMs = Math.max(delivery.expiresAt - this.#clock.now(), 0);
+    if (this.#send(calls) !== "sent") return false;
+    for (const call of calls) this.#unqueue(call);
+    return true;
+  }
+
+  #queueReply(frame: Bytes): boolean {
+    if (!this.budget.take(frame.byteLength + CALL_OVERHEAD_BYTES)) return false;
+    this.#queue.add(compactBytes(frame));
+    return true;
+  }
+
+  #sendQueuedReply(frame: Bytes): boolean {
+    if (this.session.send(MESSAGES, ROUTER_PORT, frame) !== "sent") return false;
+    this.#queue.delete(frame);
+    this.budget.give(frame.byteLength + CALL_OVERHEAD_BYTES);
+    return true;
   }
 
   #wait(calls: readonly Call[]): void {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
 import type { Outcome } from "../../src/lib/outcome.ts";
+import { codeOf } from "../support/code_of.ts";
 import { FakeCluster, type FakeNode } from "./fake_cluster.ts";
 
 /** The outbox can hold three messages. */
@@ -227,6 +228,23 @@ describe("a full lane to another node", () => {
     }
     expect(a.sessionWith(b).sentFrames[MESSAGES]).toBe(50);
     expect(cluster.idle).toBe(true);
+  });
+
+  test("the replies of clients wait for a full lane, up to `waitingBytesMax`", async () => {
+    const cluster = new FakeCluster(2, { router: { waitingBytesMax: 25_000 } });
+    cluster.network.laneBytes = 3_000;
+    const [a, b] = [cluster.node(0), cluster.node(1)];
+    Object.assign(b.connect("bob"), { envelope: {} });
+    await cluster.clock.advance(5);
+    // The second round shows that the first one has released its bytes.
+    for (const numbers of [[1, 2, 3, 4], [5, 6, 7, 8]]) {
+      const outcomes = Promise.all(numbers.map(() => codeOf(a.router.request("bob", "?"))));
+      await cluster.clock.advance(5);
+      for (const number of numbers) {
+        b.router.replied(b.outbox("bob") as Outbox, { kind: "reply", number, data: "x".repeat(10_000) });
+      }
+      expect(await cluster.run(outcomes)).toEqual(["resolved", "resolved", "resolved", "backpressure"]);
+    }
   });
 
   test("once the waiting messages fill `waitingBytesMax`, further messages end at once with the outcome `backpressure`", async () => {
