@@ -22,6 +22,8 @@ export class LaneSender {
   readonly #fragmentBytesMax: number;
   /** The peer's window in bytes. */
   windowBytes: number;
+  /** The port of the frame that was queued last. */
+  lastPort = 0;
   /** Fragments that have not been sent yet. */
   readonly #queue = new Deque<OutboundFragment>();
   /**
@@ -64,6 +66,7 @@ export class LaneSender {
   push(port: number, frame: Bytes, head?: Bytes): void {
     const headBytes = head === undefined ? 0 : head.byteLength;
     if (headBytes >= this.#fragmentBytesMax) return this.push(port, concatBytes(head as Bytes, frame));
+    this.lastPort = port;
     const length = frame.byteLength;
     let at = 0;
     do {

@@ -22,7 +22,10 @@ export interface LinkOptions {
    * transport, this window shrinks as more peers connect, but is always at least 64 KiB.
    */
   readonly laneWindowBytes: number;
-  /** How many bytes may be queued on a bulk lane before `send()` returns `full`. Default 4 MiB. */
+  /**
+   * `send()` returns `full` while at least this many bytes are queued on a bulk lane. So the queue can exceed
+   * the limit by one frame. Default 4 MiB.
+   */
   readonly laneQueueBytes: number;
   /** The maximum frame size that this node sends and accepts, in bytes. Default 32 MiB. */
   readonly frameBytesMax: number;

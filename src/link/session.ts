@@ -80,10 +80,10 @@ export class LinkSession implements Session {
   readonly #packer: Packer;
   readonly #items: ItemHandler;
   /**
-   * The bulk lanes for which `send()` has returned `full`, each with the length of the shortest frame that
-   * was refused, and the port that was refused first.
+   * The bulk lanes for which `send()` has returned `full`, each with the port that filled the lane, and the
+   * number of bytes that the lane has accepted since.
    */
-  readonly #full = new Map<Lane, { readonly bytesWanted: number; readonly filledBy: number }>();
+  readonly #full = new Map<Lane, { readonly filledBy: number; laterBytes: number }>();
   #live = true;
   #space: PacketSpace | undefined;
   #recovery: Recovery | undefined;
@@ -179,12 +179,14 @@ export class LinkSession implements Session {
     }
     const sender = this.#sender(lane);
     const queuedBytes = sender.queuedBytes;
-    if (lane !== CONTROL && queuedBytes > 0 && queuedBytes + bytes > this.#node.options.laneQueueBytes) {
-      const { bytesWanted = bytes, filledBy = port } = this.#full.get(lane) ?? {};
-      this.#full.set(lane, { bytesWanted: Math.min(bytes, bytesWanted), filledBy });
+    const full = this.#full.get(lane);
+    // The length of the frame does not count. Otherwise, short frames could keep a long one out forever.
+    if (lane !== CONTROL && queuedBytes >= this.#node.options.laneQueueBytes) {
+      if (full === undefined) this.#full.set(lane, { filledBy: sender.lastPort, laterBytes: 0 });
       return "full";
     }
     sender.push(port, frame, head);
+    if (full !== undefined) full.laterBytes += sender.queuedBytes - queuedBytes;
     this.#scheduleFlush();
     return "sent";
   }
@@ -461,15 +463,16 @@ export class LinkSession implements Session {
   }
 
   /**
-   * Tells the services, by calling `writable`, that a lane which refused a frame has room again. A lane has
-   * room when its queue is at most half full and the refused frame fits.
+   * Tells the services, by calling `writable`, that a lane which refused a frame has room again. Waits until
+   * the frames from before the refusal fill at most half of the queue. Later frames do not count, because a
+   * service that was not refused could keep the queue more than half full forever.
    */
   #announceRoom(): void {
     const bytesMax = this.#node.options.laneQueueBytes;
     // Iterates over a copy, because a service may fill a lane again, which adds the lane back to `#full`.
-    for (const [lane, { bytesWanted, filledBy }] of [...this.#full]) {
+    for (const [lane, { filledBy, laterBytes }] of [...this.#full]) {
       const { queuedBytes } = this.#sender(lane);
-      if (queuedBytes > 0 && (queuedBytes * 2 > bytesMax || queuedBytes + bytesWanted > bytesMax)) continue;
+      if (queuedBytes >= bytesMax || (queuedBytes - laterBytes) * 2 > bytesMax) continue;
       this.#full.delete(lane);
       const accepted = this.#node.services.writable(this, lane, filledBy);
       if (!accepted && this.#live) this.#link.end("fault");

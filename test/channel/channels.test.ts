@@ -1061,6 +1061,29 @@ describe("users", () => {
     expect(outcome).toBe("resolved");
   });
 
+  test.each([[60, 5_000_000], [110, 1_000_000], [160, 3_000_000]])(
+    "%d publishers that never pause do not starve a node request of %d bytes",
+    async (publishers, bytes) => {
+      await using it = await world();
+      const { sim, a, b } = it;
+      b.cluster.onNodeRequest("ping", () => "pong");
+      b.cluster.channel("news").on("message", () => {});
+      await sim.clock.advance(10);
+      sim.hub.setFaults({ bytesPerSecond: 10_000_000 });
+      let isFlooding = true;
+      const floods = Array.from({ length: publishers }, async () => {
+        for (let count = 0; isFlooding && count < 50; count++) {
+          await a.cluster.channel("news").publish(new Uint8Array(50_000));
+        }
+      });
+      await sim.clock.advance(500);
+      const outcome = await sim.settle(codeOf(a.cluster.requestNode("b", "ping", new Uint8Array(bytes))));
+      isFlooding = false;
+      await sim.settle(Promise.all(floods));
+      expect(outcome).toBe("resolved");
+    },
+  );
+
   test("user().close() closes the connections on a node that answers too late", async () => {
     await using it = await world({ deliveryTimeoutMs: 100 });
     const { sim, a, b } = it;

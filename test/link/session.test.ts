@@ -193,7 +193,7 @@ describe("a session", () => {
     sim.hub.block("a", "b");
     let taken = 0;
     while (session?.send(MESSAGES, TEST_PORT, numbered(taken, 10_000)) === "sent") taken++;
-    expect(session?.pendingBytes(MESSAGES)).toBeLessThanOrEqual(100_000);
+    expect(session?.pendingBytes(MESSAGES)).toBeLessThan(100_000 + 10_000);
     sim.hub.heal();
     await sim.clock.runUntil(() => a.count("writable") > 0, 5_000);
     await sim.clock.runUntil(() => b.count("frame") === taken, 5_000);
