@@ -179,8 +179,10 @@ export interface ClusterOptions {
    */
   readonly unknownConnection?: DirectoryOptions["unknownConnection"] | undefined;
   /**
-   * How far the clocks of two nodes may differ, in milliseconds. Up to this limit, a newer connection always
-   * replaces an older one with the same id. Default 86,400,000 (a day).
+   * How far the clocks of two nodes may differ, in milliseconds. Up to this limit, a newer connection
+   * replaces an older one with the same id, provided that its node had learned of the older one. Otherwise,
+   * for example if both were opened during a partition, the nodes' clocks decide which one is newer. Default
+   * 86,400,000 (a day).
    */
   readonly clockSkewMaxMs?: number | undefined;
   /**
