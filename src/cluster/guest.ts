@@ -15,6 +15,7 @@ const POLL_MS = 5;
  */
 export class Guest extends ClusterManager {
   readonly #parts: ClusterParts;
+  #hasStarted = false;
 
   constructor(parts: ClusterParts) {
     super(parts);
@@ -38,7 +39,17 @@ export class Guest extends ClusterManager {
         }: no node of the cluster answered within ${FIRST_NODE_MS_MAX} ms`,
       );
     }
-    await this.#until(OTHER_NODES_MS_MAX, () => !this.#parts.links.isDiscovering);
+    await this.#until(OTHER_NODES_MS_MAX, () => !this.#parts.links.isDiscovering && this.hasMetAll);
+    this.#hasStarted = true;
+  }
+
+  /**
+   * A broker transport ends its discovery soon after the first answer, and so overlooks a node that is busy.
+   * A guest could leave before that node answers. So discovery lasts until `start()` has also waited for the
+   * nodes that the peers have named.
+   */
+  protected override get isDiscovering(): boolean {
+    return super.isDiscovering || !this.#hasStarted;
   }
 
   /** Always throws `unsupported`, because a guest has no clients of its own. */

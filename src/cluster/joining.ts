@@ -2,7 +2,6 @@ import type { Channels } from "../channel/channels.ts";
 import type { Directory } from "../directory/directory.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import type { ClusterLinks } from "../link/links.ts";
 import type { DeliverOptions } from "../router/contract.ts";
 
 /** The maximum time a new node spends discovering its peers and their connections. */
@@ -14,7 +13,7 @@ const POLL_MS = 5;
  * subscriptions.
  */
 export class Joining {
-  readonly #links: Pick<ClusterLinks, "isDiscovering">;
+  readonly #isDiscovering: () => boolean;
   readonly #directory: Pick<Directory, "joining" | "synced">;
   readonly #channels: Pick<Channels, "synced">;
   readonly #clock: Clock;
@@ -24,12 +23,12 @@ export class Joining {
   #polling: Timer | undefined;
 
   constructor(
-    links: Pick<ClusterLinks, "isDiscovering">,
+    isDiscovering: () => boolean,
     directory: Pick<Directory, "joining" | "synced">,
     channels: Pick<Channels, "synced">,
     clock: Clock,
   ) {
-    this.#links = links;
+    this.#isDiscovering = isDiscovering;
     this.#directory = directory;
     this.#channels = channels;
     this.#clock = clock;
@@ -65,7 +64,7 @@ export class Joining {
   start(): void {
     const deadline = this.#clock.now() + JOIN_MS_MAX;
     const check = (): void => {
-      const isMissing = this.#links.isDiscovering || !this.#directory.synced || !this.#channels.synced;
+      const isMissing = this.#isDiscovering() || !this.#directory.synced || !this.#channels.synced;
       if (!isMissing || this.#clock.now() >= deadline) this.stop();
     };
     this.#polling = every(this.#clock, POLL_MS, check);

@@ -137,7 +137,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#statuses = new NodeStatuses(links);
     this.#overview = new Overview({ ...parts, statuses: this.#statuses });
     this.#connections = new ConnectionHealth(directory);
-    this.#joining = new Joining(links, directory, this.#channels, clock);
+    this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
     this.#drainParts = {
       unhandled: { messages: 0 },
       clock,
@@ -180,6 +180,16 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   get running(): boolean {
     return this.#state === "running" || this.#state === "leaving";
+  }
+
+  /** Whether this node is still connecting to the nodes that were running when it started. */
+  protected get isDiscovering(): boolean {
+    return this.#parts.links.isDiscovering;
+  }
+
+  /** See `NodeStatuses.hasMetAll`. */
+  protected get hasMetAll(): boolean {
+    return this.#statuses.hasMetAll;
   }
 
   get ready(): boolean {

@@ -1,6 +1,6 @@
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
-import { PUBLIC_URL_BYTES_MAX } from "../lib/limits.ts";
-import { asText, asTuple, asWhole } from "../lib/shape.ts";
+import { NODE_ID_BYTES_MAX, PUBLIC_URL_BYTES_MAX } from "../lib/limits.ts";
+import { asList, asText, asTuple, asWhole } from "../lib/shape.ts";
 import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../link/contract.ts";
 import { checkPublicUrl } from "./options.ts";
 
@@ -22,13 +22,15 @@ const UNKNOWN: NodeStatus = { publicUrl: null, draining: false };
  * statuses.
  */
 export class NodeStatuses implements LinkService {
-  readonly #links: Pick<Links, "sessions">;
+  readonly #links: Pick<Links, "sessions" | "peer">;
   readonly #peers = new Map<string, NodeStatus>();
+  /** By peer: the other nodes that were up and accepted clients when the peer sent its status. */
+  readonly #namedBy = new Map<string, readonly string[]>();
   #own: NodeStatus = UNKNOWN;
   /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */
   onTarget: () => void = () => {};
 
-  constructor(links: Pick<Links, "sessions">) {
+  constructor(links: Pick<Links, "sessions" | "peer">) {
     this.#links = links;
   }
 
@@ -54,28 +56,41 @@ export class NodeStatuses implements LinkService {
     return this.#peers.get(nodeId) ?? UNKNOWN;
   }
 
+  /** Whether every peer has sent its status, and this node has met all nodes that the peers have named. */
+  get hasMetAll(): boolean {
+    return [...this.#links.sessions()].every(({ nodeId }) =>
+      this.#namedBy.get(nodeId)?.every((named) => this.#links.peer(named) !== undefined)
+    );
+  }
+
   up(session: Session): void {
     this.#tell(session);
   }
 
   down(session: Session): void {
     this.#peers.delete(session.nodeId);
+    this.#namedBy.delete(session.nodeId);
   }
 
   /** Handles the status that a peer has sent. Throws `malformed` if it is invalid. */
   frame(session: Session, _lane: Lane, payload: Uint8Array<ArrayBuffer>): void {
-    const [publicUrl, draining] = asTuple(decodeCbor(payload), 2, "a node status");
+    const [publicUrl, draining, others] = asTuple(decodeCbor(payload), 3, "a node status");
     const wasTarget = isTarget(this.#peers.get(session.nodeId));
     const status = {
       publicUrl: publicUrl === null ? null : asText(publicUrl, PUBLIC_URL_BYTES_MAX, "a public URL"),
       draining: asWhole(draining, 0, 1, "a flag") === 1,
     };
+    const named = asList(others, "a list of nodes").map((id) => asText(id, NODE_ID_BYTES_MAX, "a nodeId"));
+    this.#namedBy.set(session.nodeId, named);
     this.#peers.set(session.nodeId, status);
     if (!wasTarget && isTarget(status)) this.onTarget();
   }
 
   #tell(session: Session): void {
-    session.send(CONTROL, STATUS_PORT, encodeCbor([this.#own.publicUrl, this.#own.draining ? 1 : 0]));
+    const others = [...this.#peers.keys()].filter((nodeId) =>
+      nodeId !== session.nodeId && !this.of(nodeId).draining && this.#links.peer(nodeId)?.status === "up"
+    );
+    session.send(CONTROL, STATUS_PORT, encodeCbor([this.#own.publicUrl, this.#own.draining ? 1 : 0, others]));
   }
 }
 

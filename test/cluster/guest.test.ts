@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createCluster, type Listener, type ServableCluster, serve } from "../../mod.ts";
+import { KIND } from "../../src/client_protocol.ts";
 import { MemoryHub, seededRandom } from "../../src/testing.ts";
 import { codeOf } from "../support/code_of.ts";
 import { pendingCrypto } from "../support/pending_crypto.ts";
@@ -112,6 +113,26 @@ test("start() rejects with `not-running` if a guest is shut down while it waits 
   await sim.clock.advance(100);
   await sim.settle(cluster.shutdown());
   expect(await sim.settle(code)).toBe("not-running");
+});
+
+describe("a guest whose transport discovers a node late, as a broker does if the node is busy", () => {
+  test.each([
+    ["waits for the node before it publishes", 300, [KIND.publication]],
+    ["publishes without the node after a second", 3_000, []],
+  ])("%s", async (_, delayMs, kinds) => {
+    const sim = new SimCluster(1);
+    await sim.node("a");
+    const b = await sim.node("b");
+    const bob = b.connectSdk("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    sim.hub.cut("b", "guest");
+    sim.clock.timer(delayMs, () => sim.hub.heal());
+    const { cluster } = await sim.node("guest", { guest: true });
+    expect(cluster.view().nodes).toHaveLength(2 + kinds.length);
+    await sim.settle(cluster.channel("news").publish("hi"));
+    expect(bob.received.map((frame) => frame[0])).toEqual(kinds);
+    await sim.stop();
+  });
 });
 
 test("a node forgets a guest soon after the guest has left", async () => {
