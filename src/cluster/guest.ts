@@ -47,9 +47,12 @@ export class Guest extends ClusterManager {
    * A broker transport ends its discovery soon after the first answer, and so overlooks a node that is busy.
    * A guest could leave before that node answers. So discovery lasts until `start()` has also waited for the
    * nodes that the peers have named.
+   *
+   * After that, only a named node is worth waiting for. A broker also reports other guests, and these may
+   * leave before their handshake has finished.
    */
   protected override get isDiscovering(): boolean {
-    return super.isDiscovering || !this.#hasStarted;
+    return !this.#hasStarted || (super.isDiscovering && !this.hasMetAll);
   }
 
   /** Always throws `unsupported`, because a guest has no clients of its own. */

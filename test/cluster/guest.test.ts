@@ -135,6 +135,17 @@ describe("a guest whose transport discovers a node late, as a broker does if the
   });
 });
 
+test("a started guest does not wait for another guest that never answers its handshake", async () => {
+  const sim = new SimCluster(1);
+  await sim.node("a");
+  await sim.node("guest-1", { guest: true });
+  sim.hub.tap(({ from, to }) => from !== "guest-1" || to !== "guest-2");
+  const { cluster } = await sim.node("guest-2", { guest: true });
+  const published = await sim.settle(cluster.channel("news").publish("hi", { timeoutMs: 100 }));
+  expect(published).toEqual({ connections: 0, unknown: 0 });
+  await sim.stop();
+});
+
 test("a node forgets a guest soon after the guest has left", async () => {
   const clock = new SimClock({ pending: pendingCrypto });
   const hub = new MemoryHub({ clock, random: seededRandom(1) });
