@@ -15,6 +15,7 @@ const POLL_MS = 5;
  */
 export class Guest extends ClusterManager {
   readonly #parts: ClusterParts;
+  #hasStarted = false;
 
   constructor(parts: ClusterParts) {
     super(parts);
@@ -38,7 +39,20 @@ export class Guest extends ClusterManager {
         }: no node of the cluster answered within ${FIRST_NODE_MS_MAX} ms`,
       );
     }
-    await this.#until(OTHER_NODES_MS_MAX, () => !this.#parts.links.isDiscovering);
+    await this.#until(OTHER_NODES_MS_MAX, () => !this.#parts.links.isDiscovering && this.hasMetAll);
+    this.#hasStarted = true;
+  }
+
+  /**
+   * A broker transport ends its discovery soon after the first answer, and so overlooks a node that is busy.
+   * A guest could leave before that node answers. So discovery lasts until `start()` has also waited for the
+   * nodes that the peers have named.
+   *
+   * After that, only a named node is worth waiting for. A broker also reports other guests, and these may
+   * leave before their handshake has finished.
+   */
+  protected override get isDiscovering(): boolean {
+    return !this.#hasStarted || (super.isDiscovering && !this.hasMetAll);
   }
 
   /** Always throws `unsupported`, because a guest has no clients of its own. */
