@@ -96,6 +96,7 @@ attach(cluster, server, {
   // Handles a request to send a private message. Every open tab of the sender and the recipient receives it.
   async onRequest(_connectionId, data, _cluster, { userId: from = "" }) {
     const { to, text } = JSON.parse(String(data));
+    if (typeof text !== "string" || to === from) return "refused";
     const message = JSON.stringify({ from, to, text });
     const { connections } = await cluster.user(to).publish(message);
     if (connections > 0) await cluster.user(from).publish(message);

@@ -80,6 +80,20 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     expect(await carl.page.getByText("only for ann").count()).toBe(0);
   }, PATIENCE_MS);
 
+  test(
+    "the server refuses a private message that is not text, or that is addressed to its sender",
+    async () => {
+      const replies = await bob.page.evaluate(`import("/client.js").then(async ({ connect }) => {
+      const client = await connect("ws://" + location.host + "/ws");
+      const messages = [{ to: "ann", text: { toString: 1 } }, { to: "bob", text: "me" }];
+      return Promise.all(messages.map((each) => client.request(JSON.stringify(each))))
+        .finally(() => client.close());
+    })`);
+      expect(replies).toEqual(["refused", "refused"]);
+    },
+    PATIENCE_MS,
+  );
+
   test("users see who leaves their room, and get no messages from other rooms", async () => {
     await choose(carl, "kitchen");
     await shows(ann, "carl has left");
