@@ -1,7 +1,7 @@
 import type { ReplyData } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Outcome } from "../lib/outcome.ts";
-import { CONTROL, MESSAGES, type Session } from "../link/contract.ts";
+import { CONTROL, type Session } from "../link/contract.ts";
 import { ROUTER_PORT } from "./contract.ts";
 import { encodeAnswers, encodeClientReply, type Run } from "./frames.ts";
 
@@ -14,12 +14,12 @@ const RUNS_MAX = 4_096;
  */
 export class Answers {
   readonly #session: Session;
-  readonly #queueReply: (frame: Bytes) => boolean;
+  readonly #sendReply: (frame: Bytes) => boolean;
   #runs: Run[] = [];
 
-  /** `queueReply` keeps a reply until the lane has room. It returns false if too much data is waiting. */
-  constructor(session: Session, queueReply: (frame: Bytes) => boolean) {
-    this.#queueReply = queueReply;
+  /** `sendReply` sends or queues a reply. It returns false if too much data is waiting. */
+  constructor(session: Session, sendReply: (frame: Bytes) => boolean) {
+    this.#sendReply = sendReply;
     this.#session = session;
   }
 
@@ -45,8 +45,7 @@ export class Answers {
   reply(number: number, data: ReplyData): Outcome | undefined {
     const frame = encodeClientReply(number, data);
     if (frame.byteLength > this.#session.frameBytesMax) return "too-large";
-    if (this.#session.send(MESSAGES, ROUTER_PORT, frame) !== "full") return undefined;
-    return this.#queueReply(frame) ? undefined : "backpressure";
+    return this.#sendReply(frame) ? undefined : "backpressure";
   }
 
   #flush(): void {

@@ -66,6 +66,7 @@ export interface RouterOptions {
   /**
    * The maximum number of bytes that the calling node queues per target node. Messages are queued while the
    * lane is full or their recipients are slow. Beyond the limit, messages get the outcome `backpressure`.
+   * Replies of clients that wait for the lane to that node count too.
    */
   readonly waitingBytesMax: number;
   /** How long the receiving node keeps a `messageId` for deduplication, in milliseconds. */

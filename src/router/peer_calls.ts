@@ -52,7 +52,7 @@ export class PeerCalls implements Carrier {
   ) {
     this.session = session;
     this.budget = new ByteBudget(waitingBytesMax);
-    this.answers = new Answers(session, (frame) => this.#queueReply(frame));
+    this.answers = new Answers(session, (frame) => this.#sendReply(frame));
     this.#clock = clock;
     this.#answered = answered;
   }
@@ -170,7 +170,9 @@ export class PeerCalls implements Carrier {
     return true;
   }
 
-  #queueReply(frame: Bytes): boolean {
+  #sendReply(frame: Bytes): boolean {
+    // If new replies could bypass the queue, they would keep the lane full and starve the queued entries.
+    if (this.#queue.size === 0 && this.session.send(MESSAGES, ROUTER_PORT, frame) !== "full") return true;
     if (!this.budget.take(frame.byteLength + CALL_OVERHEAD_BYTES)) return false;
     this.#queue.add(compactBytes(frame));
     return true;

@@ -247,6 +247,24 @@ describe("a full lane to another node", () => {
     }
   });
 
+  test("a client's reply does not overtake the replies that wait for the lane", async () => {
+    const cluster = new FakeCluster(2);
+    cluster.network.laneBytes = 3_000;
+    const [a, b] = [cluster.node(0), cluster.node(1)];
+    Object.assign(b.connect("bob"), { envelope: {} });
+    await cluster.clock.advance(5);
+    const lengths = [2_000, 1_500, 10];
+    const arrived: number[] = [];
+    const requests = lengths.map(async () => arrived.push((await a.router.request("bob", "?")).length));
+    await cluster.clock.advance(5);
+    for (const [index, length] of lengths.entries()) {
+      const data = "x".repeat(length);
+      b.router.replied(b.outbox("bob") as Outbox, { kind: "reply", number: index + 1, data });
+    }
+    await cluster.run(Promise.all(requests));
+    expect(arrived).toEqual(lengths);
+  });
+
   test("once the waiting messages fill `waitingBytesMax`, further messages end at once with the outcome `backpressure`", async () => {
     const cluster = new FakeCluster(3, { router: { waitingBytesMax: 10_000 } });
     cluster.network.laneBytes = 1_000;
