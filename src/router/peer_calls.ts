@@ -136,7 +136,7 @@ export class PeerCalls implements Carrier {
     const sent = [...this.#sent.values()];
     const unsent = [...this.#queued.keys()];
     this.#sent.clear();
-    this.#queue.clear();
+    for (const entry of this.#queue) if (entry instanceof Uint8Array) this.#unqueueReply(entry);
     for (const call of unsent) this.#unqueue(call);
     for (const call of sent) this.#answered(call, "node-lost");
     for (const call of unsent) this.#answered(call, "unsent");
@@ -180,9 +180,13 @@ export class PeerCalls implements Carrier {
 
   #sendQueuedReply(frame: Bytes): boolean {
     if (this.session.send(MESSAGES, ROUTER_PORT, frame) !== "sent") return false;
+    this.#unqueueReply(frame);
+    return true;
+  }
+
+  #unqueueReply(frame: Bytes): void {
     this.#queue.delete(frame);
     this.budget.give(frame.byteLength + CALL_OVERHEAD_BYTES);
-    return true;
   }
 
   #wait(calls: readonly Call[]): void {

@@ -265,6 +265,26 @@ describe("a full lane to another node", () => {
     expect(arrived).toEqual(lengths);
   });
 
+  test("replies that were waiting when the session ended do not keep unsent messages from being retried", async () => {
+    const cluster = new FakeCluster(2, { router: { waitingBytesMax: 25_000 } });
+    cluster.network.laneBytes = 3_000;
+    const [a, b] = [cluster.node(0), cluster.node(1)];
+    const names = ["alice", "amy"];
+    for (const name of names) a.connect(name);
+    Object.assign(b.connect("bob"), { envelope: {} });
+    await cluster.clock.advance(5);
+    const requests = Promise.all([1, 2].map(() => codeOf(a.router.request("bob", "?"))));
+    await cluster.clock.advance(5);
+    for (const number of [1, 2]) {
+      b.router.replied(b.outbox("bob") as Outbox, { kind: "reply", number, data: "x".repeat(20_000) });
+    }
+    const outcomes = b.router.deliver(names, new Uint8Array(3_000));
+    cluster.network.end(b.sessionWith(a), "fault", 0);
+    for (const name of names) b.connect(name);
+    expect([...(await cluster.run(outcomes)).values()]).toEqual(["delivered", "delivered"]);
+    await cluster.run(requests);
+  });
+
   test("once the waiting messages fill `waitingBytesMax`, further messages end at once with the outcome `backpressure`", async () => {
     const cluster = new FakeCluster(3, { router: { waitingBytesMax: 10_000 } });
     cluster.network.laneBytes = 1_000;
