@@ -52,7 +52,7 @@ export class PeerCalls implements Carrier {
   ) {
     this.session = session;
     this.budget = new ByteBudget(waitingBytesMax);
-    this.answers = new Answers(session, (frame) => this.#queueReply(frame));
+    this.answers = new Answers(session, (frame) => this.#sendReply(frame));
     this.#clock = clock;
     this.#answered = answered;
   }
@@ -136,7 +136,7 @@ export class PeerCalls implements Carrier {
     const sent = [...this.#sent.values()];
     const unsent = [...this.#queued.keys()];
     this.#sent.clear();
-    this.#queue.clear();
+    for (const entry of this.#queue) if (entry instanceof Uint8Array) this.#unqueueReply(entry);
     for (const call of unsent) this.#unqueue(call);
     for (const call of sent) this.#answered(call, "node-lost");
     for (const call of unsent) this.#answered(call, "unsent");
@@ -170,7 +170,9 @@ export class PeerCalls implements Carrier {
     return true;
   }
 
-  #queueReply(frame: Bytes): boolean {
+  #sendReply(frame: Bytes): boolean {
+    // If new replies could bypass the queue, they would keep the lane full and starve the queued entries.
+    if (this.#queue.size === 0 && this.session.send(MESSAGES, ROUTER_PORT, frame) !== "full") return true;
     if (!this.budget.take(frame.byteLength + CALL_OVERHEAD_BYTES)) return false;
     this.#queue.add(compactBytes(frame));
     return true;
@@ -178,9 +180,13 @@ export class PeerCalls implements Carrier {
 
   #sendQueuedReply(frame: Bytes): boolean {
     if (this.session.send(MESSAGES, ROUTER_PORT, frame) !== "sent") return false;
+    this.#unqueueReply(frame);
+    return true;
+  }
+
+  #unqueueReply(frame: Bytes): void {
     this.#queue.delete(frame);
     this.budget.give(frame.byteLength + CALL_OVERHEAD_BYTES);
-    return true;
   }
 
   #wait(calls: readonly Call[]): void {
