@@ -255,6 +255,7 @@ export class ClientChannels {
   }
 
   async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
+    const { renewals } = this.#rights;
     try {
       await this.#enter(channel, wish);
     } catch (thrown) {
@@ -262,6 +263,8 @@ export class ClientChannels {
       // could end a newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
       if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
+      // A newer renewal checks this subscription again, and its credentials may allow it.
+      if (this.#rights.renewals !== renewals) return;
       const isInfoInvalid = hasCode(thrown, "too-large") || hasCode(thrown, "invalid-option");
       if (hasCode(thrown, "unauthorized") || isInfoInvalid) {
         this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);

@@ -44,6 +44,10 @@ export class ClientRights {
     return this.#identity.userId ?? null;
   }
 
+  get renewals(): number {
+    return this.#renewals;
+  }
+
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     if (this.#given.has(channel)) this.#given.set(channel, undefined);

@@ -419,6 +419,19 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual(["alice"]);
   });
 
+  test("a refusal of older credentials does not revoke a channel that newer ones grant in the same turn", async () => {
+    for (let microtasks = 0; microtasks < 20; microtasks++) {
+      const granting = { channels: { news: {} } };
+      await using it = await world(() => false, granting);
+      Object.assign(it.sink, { removedFrom: (name: string) => it.channels.removedFrom(name) });
+      await it.sim.settle(it.channels.subscribe("news"));
+      const refused = it.channels.renewed({});
+      for (let passed = 0; passed < microtasks; passed++) await Promise.resolve();
+      await it.sim.settle(Promise.all([refused, it.channels.renewed(granting)]));
+      expect(await it.members("news")).toEqual(["alice"]);
+    }
+  });
+
   test("renewing credentials clears the `info` that came from the old credentials, but keeps an `info` that add() has set", async () => {
     await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
     const room = it.node.cluster.channel("room:1");
