@@ -18,7 +18,7 @@ import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
-import { checkClose, checkId } from "../router/checks.ts";
+import { checkId } from "../router/checks.ts";
 import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
@@ -30,7 +30,6 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
-  CLOSE_NOTICES_PORT,
   infoOf,
   type Member,
   type MemberOptions,
@@ -39,12 +38,11 @@ import {
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
-import { type Close, RecentCloses } from "./recent_closes.ts";
+import type { RecentCloses } from "./recent_closes.ts";
+import { type CloseRequest, UserCloser } from "./user_closer.ts";
 
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
-/** How long `User.close()` waits for a node that has no known connections of the user, in ms. */
-const NOTICE_WAIT_MS = 500;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -71,12 +69,7 @@ export interface SubscribeOptions extends MemberOptions {
   readonly presence?: boolean;
 }
 
-interface CloseRequest extends Close {
-  readonly userId: string;
-}
-
 export class Channels {
-  readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
@@ -87,11 +80,7 @@ export class Channels {
    * the limits of `#requests`, a client could block its own removal.
    */
   readonly #listRequests: ChannelRequests;
-  /**
-   * The `User.close()` requests to nodes without known connections of the user. If they shared the limits of
-   * `#requests`, closing many offline users could leave a connected user open.
-   */
-  readonly #closeNotices: ChannelRequests;
+  readonly #userCloser: UserCloser;
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
   readonly #feeds: Feeds;
@@ -124,11 +113,9 @@ export class Channels {
     this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, {
       add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
       remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
-      close: (args) => this.#closeHere(args as CloseRequest),
+      close: (args) => this.#userCloser.closeHere(args as CloseRequest),
     });
-    this.#closeNotices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, {
-      close: (args) => this.#closeHere(args as CloseRequest),
-    });
+    this.#userCloser = new UserCloser(context, this.#audiences, this.#requests);
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (args) => this.#memberLists.page(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
@@ -153,7 +140,7 @@ export class Channels {
   stop(): void {
     this.#publisher.stop();
     this.#requests.stop();
-    this.#closeNotices.stop();
+    this.#userCloser.stop();
     this.#listRequests.stop();
   }
 
@@ -169,6 +156,10 @@ export class Channels {
    */
   verify(): number {
     return this.#audiences.verify();
+  }
+
+  get recentCloses(): RecentCloses {
+    return this.#userCloser.recentCloses;
   }
 
   get repairs(): number {
@@ -236,45 +227,8 @@ export class Channels {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
       connections: () => this.#memberLists.ofUser(userId),
-      close: (code = 1000, reason = "") => this.#close({ userId, code, reason }),
+      close: (code = 1000, reason = "") => this.#userCloser.close({ userId, code, reason }),
     };
-  }
-
-  /**
-   * Tells the nodes to close a user's connections. Each node gets a single request, so an overloaded node closes
-   * the connections even if its answer comes too late. All nodes are told, because any of them may be in a
-   * handshake with the user.
-   */
-  async #close(request: CloseRequest): Promise<number> {
-    checkClose(request.code, request.reason);
-    await this.#context.joined();
-    const { links, clock } = this.#context;
-    const closeAt = async (nodeId: string, requests: ChannelRequests): Promise<number> => {
-      try {
-        return await requests.call(nodeId, "close", request) as number;
-      } catch (thrown) {
-        if (hasCode(thrown, "not-running")) throw thrown;
-        return 0;
-      }
-    };
-    const owners = this.#audiences.nodesOf(userAudience(request.userId));
-    // A request timeout would not do here, because it withdraws a request that is still queued.
-    const givenUp = Promise.withResolvers<number>();
-    const timer = clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
-    const closing = [links, ...links.sessions()].map(({ nodeId }) =>
-      owners.includes(nodeId)
-        ? closeAt(nodeId, this.#requests)
-        : Promise.race([closeAt(nodeId, this.#closeNotices), givenUp.promise])
-    );
-    const counts = await Promise.all(closing).finally(() => timer.cancel());
-    return counts.reduce((sum, count) => sum + count, 0);
-  }
-
-  #closeHere({ userId, code, reason }: CloseRequest): number {
-    this.recentCloses.add(userId, { code, reason });
-    const connections = [...this.#audiences.of(userAudience(userId))];
-    for (const { outbox } of connections) outbox.close(code, reason);
-    return connections.length;
   }
 
   /** See `Channel.members`. */

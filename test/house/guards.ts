@@ -397,7 +397,7 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "a client survives user().close() in an unfinished handshake",
-    file: "src/channel/channels.ts",
+    file: "src/channel/user_closer.ts",
     guard: "this.recentCloses.add(userId, { code, reason });",
     instead: "",
     testFile: "test/channel/revocation.test.ts",

@@ -1,0 +1,90 @@
+import type { Clock } from "../lib/clock.ts";
+import { hasCode } from "../lib/errors.ts";
+import type { Links } from "../link/contract.ts";
+import { checkClose } from "../router/checks.ts";
+import type { Joined } from "../router/contract.ts";
+import type { NodeRequestsContext } from "../router/node_requests.ts";
+import { type Audiences, userAudience } from "./audiences.ts";
+import { ChannelRequests } from "./channel_requests.ts";
+import { CLOSE_NOTICES_PORT } from "./contract.ts";
+import { type Close, RecentCloses } from "./recent_closes.ts";
+
+/** How long `User.close()` waits for a node that has no known connections of the user, in ms. */
+const NOTICE_WAIT_MS = 500;
+
+export interface CloseRequest extends Close {
+  readonly userId: string;
+}
+
+/** Closes all connections of a user, on all nodes. See `User.close`. */
+export class UserCloser {
+  readonly recentCloses: RecentCloses = new RecentCloses();
+  readonly #links: Pick<Links, "nodeId" | "sessions">;
+  readonly #clock: Clock;
+  readonly #joined: Joined;
+  readonly #audiences: Audiences;
+  /** The requests to nodes that have connections of the user. */
+  readonly #requests: ChannelRequests;
+  /**
+   * The requests to all other nodes. If they shared the limits of `#requests`, closing many offline users
+   * could leave a connected user open.
+   */
+  readonly #notices: ChannelRequests;
+
+  /** The `close` handler of `requests` must call `closeHere()`. */
+  constructor(
+    context: Omit<NodeRequestsContext, "port"> & { readonly links: Pick<Links, "sessions"> },
+    audiences: Audiences,
+    requests: ChannelRequests,
+  ) {
+    this.#links = context.links;
+    this.#clock = context.clock;
+    this.#joined = context.joined;
+    this.#audiences = audiences;
+    this.#requests = requests;
+    this.#notices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, {
+      close: (args) => this.closeHere(args as CloseRequest),
+    });
+  }
+
+  /**
+   * Tells the nodes to close a user's connections. Each node gets a single request, so an overloaded node closes
+   * the connections even if its answer comes too late. All nodes are told, because any of them may be in a
+   * handshake with the user.
+   */
+  async close(request: CloseRequest): Promise<number> {
+    checkClose(request.code, request.reason);
+    await this.#joined();
+    const closeAt = async (nodeId: string, requests: ChannelRequests): Promise<number> => {
+      try {
+        return await requests.call(nodeId, "close", request) as number;
+      } catch (thrown) {
+        if (hasCode(thrown, "not-running")) throw thrown;
+        return 0;
+      }
+    };
+    const owners = this.#audiences.nodesOf(userAudience(request.userId));
+    // A request timeout would not do here, because it withdraws a request that is still queued.
+    const givenUp = Promise.withResolvers<number>();
+    const timer = this.#clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
+    const closing = [this.#links, ...this.#links.sessions()].map(({ nodeId }) =>
+      owners.includes(nodeId)
+        ? closeAt(nodeId, this.#requests)
+        : Promise.race([closeAt(nodeId, this.#notices), givenUp.promise])
+    );
+    const counts = await Promise.all(closing).finally(() => timer.cancel());
+    return counts.reduce((sum, count) => sum + count, 0);
+  }
+
+  /** Closes the user's connections on this node, and returns their number. */
+  closeHere({ userId, code, reason }: CloseRequest): number {
+    this.recentCloses.add(userId, { code, reason });
+    const connections = [...this.#audiences.of(userAudience(userId))];
+    for (const { outbox } of connections) outbox.close(code, reason);
+    return connections.length;
+  }
+
+  stop(): void {
+    this.#notices.stop();
+  }
+}
