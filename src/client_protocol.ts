@@ -196,7 +196,10 @@ export interface Published {
   readonly unknown: number;
 }
 
-/** A connection that is subscribed to a channel. With `presence`, it may have closed: see `leaveDelayMs`. */
+/**
+ * A connection that is subscribed to a channel. In a channel with `presence`, a closed connection remains a
+ * member for `leaveDelayMs`.
+ */
 export interface Member {
   readonly connectionId: string;
   /** The userId that `authenticate` returned for the connection. Null if there is none. */

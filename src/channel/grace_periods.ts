@@ -17,7 +17,7 @@ interface GracePeriod {
 export class GracePeriods {
   readonly #clock: Clock;
   readonly #deadlines: Deadlines<GracePeriod>;
-  /** By channel, and then by person. */
+  /** The running grace periods. The outer key is the channel's name, and the inner key is `personOf(member)`. */
   readonly #running = new Map<string, Map<string, Deadline<GracePeriod>>>();
   #stopped = false;
 

@@ -8,7 +8,7 @@ import type { ServerConnection } from "./server_connection.ts";
 /** After this many redirects in a row the client returns to the URLs that `connect()` was given. */
 const REDIRECTS_MAX = 5;
 
-/** For how long the handshake of an abandoned attempt is expected to arrive late, in milliseconds. */
+/** The handshake of an abandoned connection attempt may still reach the server within this many ms. */
 const LATE_HANDSHAKE_MS = 60_000;
 
 /** Errors after which another URL may work. */

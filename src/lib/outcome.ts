@@ -9,7 +9,10 @@ export type Outcome =
   | "acknowledged"
   /** No node owns the connection. */
   | "not-found"
-  /** The connection closed before the owner node had written all the data to the kernel's socket buffer. */
+  /**
+   * The connection closed before the owner node had written all the data to the kernel's socket buffer. The
+   * client may still receive the data, because a closing socket sends what it has buffered.
+   */
   | "closed"
   /** Too much data is queued for the connection or for its node. */
   | "backpressure"

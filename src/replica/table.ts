@@ -35,7 +35,10 @@ export interface Owner {
 /** Reports that the winning claim on an id was added, replaced or removed. */
 export interface WinnerChange {
   readonly id: string;
-  /** The winner before the change, even if it had been dropped. Undefined if the id had no claim. */
+  /**
+   * The claim that won before the change. Also set if that claim was dropped, for example because its node has
+   * failed. Undefined if the id had no claim.
+   */
   readonly previous: { readonly owner: Owner; readonly value: string } | undefined;
 }
 

@@ -57,7 +57,7 @@ describe("ConnectionHealth", () => {
     expect(stale()).toEqual(["alice"]);
   });
 
-  test("the health check gives a socket that has refused a message time to finish closing", () => {
+  test("a socket whose send() has failed counts as stale only at the second health check", () => {
     const { connect, stale } = node();
     const { outbox } = connect("alice");
     outbox.sink.send = () => false;

@@ -110,7 +110,10 @@ export abstract class WsSocket implements RawSocket {
     return !this.tcp.destroyed && this.webSocket.readyState === this.webSocket.OPEN;
   }
 
-  /** Sends a message in one frame. Calls `written` when the kernel has taken the frame. */
+  /**
+   * Sends a message in one frame. Calls `written` when the kernel has taken the frame. On Bun, the call may come
+   * earlier: see `BunWsSocket.uncork`.
+   */
   protected abstract write(data: string | Bytes): void;
 
   /** Reports incoming traffic to `socket`, for its rate limits and its heartbeat timeout. */
