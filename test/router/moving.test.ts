@@ -21,7 +21,7 @@ describe("when a node is lost", () => {
 
   test("queued messages follow a client to its new node, in order, when the old node is lost", async () => {
     const cluster = new FakeCluster(3);
-    cluster.network.laneBytes = 2_000;
+    cluster.network.laneBytes = 1_500; // the first message fills the lane
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     b.connect("bob");
     await cluster.clock.advance(5);

@@ -46,10 +46,7 @@ export class FakeSession implements Session {
     const frame = head === undefined ? content : concatBytes(head, content);
     if (!this.live) return "ended";
     const state = this.#lane(lane);
-    if (
-      lane !== CONTROL && state.pendingBytes > 0 &&
-      state.pendingBytes + frame.byteLength > this.#network.laneBytes
-    ) {
+    if (lane !== CONTROL && state.pendingBytes >= this.#network.laneBytes) {
       state.refused = true;
       return "full";
     }
@@ -160,7 +157,7 @@ export class FakeNetwork {
   readonly faults: unknown[] = [];
   /** Returns the next frame's latency in milliseconds. Frames of one lane still arrive in order. */
   delayMs: () => number = () => 1;
-  /** The maximum number of bytes in flight on each of the lanes `MESSAGES` and `STREAMS`. */
+  /** The lanes `MESSAGES` and `STREAMS` are full while at least this many bytes are in flight. */
   laneBytes = 1_048_576;
   readonly #nodes = new Map<string, FakeLinks>();
 
