@@ -8,6 +8,7 @@ import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkOptions, oneOf, type OptionRules } from "../lib/option_rules.ts";
 import { CONTROL, type Links } from "../link/contract.ts";
 import type { RaftPart } from "../raft/contract.ts";
+import type { ClusterRouter } from "../router/router.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
 import type { ClusterEvents, DrainBatch, DrainOptions, DrainReport } from "./contract.ts";
 import { ARRIVED_SHARE, BATCH_MS_MAX, BATCH_SIZE_FIRST, nextBatchSize } from "./drain_pace.ts";
@@ -65,6 +66,7 @@ export interface DrainParts {
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
+  readonly router: Pick<ClusterRouter, "hasReplies">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
@@ -302,7 +304,7 @@ export class Drain {
   /**
    * Waits until the redirected clients have reconnected to other nodes, or progress stalls. During a
    * shutdown, also waits until this node's streams have ended, its SDK clients have sent their last messages,
-   * and all client messages have been handled.
+   * all client messages have been handled, and the clients' replies have reached the nodes that asked.
    */
   async #awaitOthers(): Promise<void> {
     const { clock } = this.#parts;
@@ -349,8 +351,8 @@ export class Drain {
 
   /** Whether data would be lost if this node stopped now. */
   #isBusy(): boolean {
-    const { directory, unhandled } = this.#parts;
-    if (this.#hasStreams() || unhandled.messages > 0) return true;
+    const { directory, router, unhandled } = this.#parts;
+    if (this.#hasStreams() || unhandled.messages > 0 || router.hasReplies) return true;
     for (const { outbox } of directory.localConnections()) if (outbox.departing) return true;
     return false;
   }

@@ -144,6 +144,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       links,
       directory,
       raft,
+      router: parts.router,
       streams: this.#streams,
       statuses: this.#statuses,
       overview: this.#overview,

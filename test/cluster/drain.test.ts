@@ -11,6 +11,7 @@ import type { Secret } from "../../src/lib/secret.ts";
 import type { ClusterTransport } from "../../src/transport.ts";
 import { BrokerTransport } from "../../transports/brokers/transport.ts";
 import { WsTransport } from "../../transports/ws.ts";
+import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { SocketNetwork } from "../support/socket_network.ts";
@@ -350,6 +351,35 @@ describe("a leaving node", () => {
     await replying;
     expect(sink.received[1]).toEqual(reply);
     await sim.settle(leaving);
+    await sim.stop();
+  });
+
+  test("shutdown waits until the replies of its clients have reached the node that asked", async () => {
+    const sim = new SimCluster(80);
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.whole();
+    const clients = Array.from({ length: 10 }, (_, index) => b.connectSdk(`${index}`));
+    await sim.clock.advance(10);
+    sim.hub.setFaults({ bytesPerSecond: 10_000_000 }, "b", "a");
+    const outcomes = clients.map((_, index) => codeOf(a.cluster.request(`${index}`, new Uint8Array(1e6))));
+    await sim.clock.runUntil(() => clients.every(({ received }) => received.length > 0), 1_000);
+    for (const [index, client] of clients.entries()) b.cluster.unregisterConnection(`${index}`, client);
+    await leave(sim, b);
+    expect(await sim.settle(Promise.all(outcomes))).toEqual(clients.map(() => "resolved"));
+    await sim.stop();
+  });
+
+  test("shutdown does not wait for publications that follow a client's reply", async () => {
+    const sim = new SimCluster(81);
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.whole();
+    const client = b.connectSdk("bob");
+    sim.hub.setFaults({ latencyMs: 10 });
+    await sim.settle(a.cluster.request("bob", "?"));
+    b.cluster.unregisterConnection("bob", client);
+    const publishing = every(sim.clock, 1, () => void b.cluster.broadcast("news").catch(() => {}));
+    expect((await leave(sim, b)).ms).toBeLessThan(1_000);
+    publishing.cancel();
     await sim.stop();
   });
 });

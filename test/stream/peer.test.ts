@@ -67,6 +67,7 @@ class FakeSession implements Session {
   }
 
   readonly pendingBytes = (): number => 0;
+  readonly acknowledgedBytes = (): number => 0;
 }
 
 class FakeHost implements LegHost {
