@@ -263,10 +263,11 @@ export class ClientChannels {
       // could end a newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
       if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
-      // A newer renewal checks this subscription again, and its credentials may allow it.
-      if (this.#rights.renewals !== renewals) return;
+      // An error about older credentials does not count, because the newer renewal checks this subscription
+      // again. But `check()` may have asked again for the latest credentials, and that refusal must count.
+      const isRefused = hasCode(thrown, "unauthorized") && !this.#rights.isStaleRefusal(thrown);
       const isInfoInvalid = hasCode(thrown, "too-large") || hasCode(thrown, "invalid-option");
-      if (hasCode(thrown, "unauthorized") || isInfoInvalid) {
+      if (isRefused || (isInfoInvalid && this.#rights.renewals === renewals)) {
         this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
       }
     }

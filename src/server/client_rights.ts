@@ -9,6 +9,9 @@ const RIGHTS_MAX = 4_096;
 
 type Action = ChannelAccess["action"];
 
+/** For each refusal, how many times its client had renewed its credentials when `authorize` was asked. */
+const RENEWALS_AT_REFUSAL = new WeakMap<FlotillaError, number>();
+
 /** Checks one client's channel permissions. Calls `authorize` and caches the rights that it grants. */
 export class ClientRights {
   readonly #serving: Serving;
@@ -46,6 +49,15 @@ export class ClientRights {
 
   get renewals(): number {
     return this.#renewals;
+  }
+
+  /**
+   * Whether `thrown` is a refusal of credentials that the client has since replaced. That happens if a
+   * renewal arrives after `check()` has rejected, and before the caller handles the error.
+   */
+  isStaleRefusal(thrown: unknown): boolean {
+    const renewals = thrown instanceof FlotillaError ? RENEWALS_AT_REFUSAL.get(thrown) : undefined;
+    return renewals !== undefined && renewals !== this.#renewals;
   }
 
   /** Revokes all rights in one channel. */
@@ -117,7 +129,12 @@ export class ClientRights {
   }
 
   async #ask(action: Action, name: string): Promise<MemberOptions> {
-    const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
+    const renewals = this.#renewals;
+    const refuse = (why: string): FlotillaError => {
+      const refusal = this.#refusal("unauthorized", action, name, why);
+      RENEWALS_AT_REFUSAL.set(refusal, renewals);
+      return refusal;
+    };
     if (this.#authorize === undefined) {
       if (this.#serving.dev) return {};
       throw refuse("the server has no option authorize, which decides who may use channels");

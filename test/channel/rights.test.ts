@@ -432,6 +432,23 @@ describe("new credentials", () => {
     }
   });
 
+  test("a client cannot keep a refused right to presence by renewing its credentials again and again", async () => {
+    let mayWatch = true;
+    await using it: World = await world(async ({ action }) => {
+      await sleep(it.node.clock, action === "subscribe" ? 300 : 200);
+      return action === "subscribe" || mayWatch;
+    });
+    Object.assign(it.sink, { removedFrom: (name: string) => it.channels.removedFrom(name) });
+    await it.sim.settle(it.channels.subscribe("room:1", true));
+    mayWatch = false;
+    // Each renewal arrives while `authorize` decides on `presence` for the previous one.
+    for (let renewals = 0; renewals < 100; renewals++) {
+      void it.channels.renewed({});
+      await it.sim.clock.advance(400);
+    }
+    expect(await it.members("room:1")).toEqual([]);
+  });
+
   test("renewing credentials clears the `info` that came from the old credentials, but keeps an `info` that add() has set", async () => {
     await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
     const room = it.node.cluster.channel("room:1");
