@@ -195,7 +195,9 @@ export class ClientChannels {
     try {
       await this.#enter(channel, wish);
     } catch (thrown) {
-      if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
+      if (this.#subscribed.get(channel) !== wish || wish.requests !== request) throw thrown;
+      if (this.#rights.isStaleRefusal(thrown)) return await this.subscribe(channel);
+      this.#unsubscribe(channel);
       throw thrown;
     }
   }

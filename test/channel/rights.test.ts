@@ -449,6 +449,16 @@ describe("new credentials", () => {
     expect(await it.members("room:1")).toEqual([]);
   });
 
+  test("a refused subscribe request does not undo a channel that newer credentials grant in the same turn", async () => {
+    for (let microtasks = 0; microtasks < 20; microtasks++) {
+      await using it = await world(() => false);
+      const request = codeOf(it.channels.subscribe("news"));
+      for (let passed = 0; passed < microtasks; passed++) await Promise.resolve();
+      await it.sim.settle(Promise.all([request, it.channels.renewed({ channels: { news: {} } })]));
+      expect(await it.members("news")).toEqual(["alice"]);
+    }
+  });
+
   test("renewing credentials clears the `info` that came from the old credentials, but keeps an `info` that add() has set", async () => {
     await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
     const room = it.node.cluster.channel("room:1");
