@@ -7,7 +7,7 @@ import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import type { Job } from "../lib/paced_jobs.ts";
-import { ClientRights, VERBS } from "./client_rights.ts";
+import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
 
@@ -192,12 +192,13 @@ export class ClientChannels {
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
     wish.decision ??= Promise.withResolvers();
+    const undo = (): void => {
+      if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
+    };
     try {
-      await this.#enter(channel, wish);
+      await this.#enter(channel, wish, undo);
     } catch (thrown) {
-      if (this.#subscribed.get(channel) !== wish || wish.requests !== request) throw thrown;
-      if (this.#rights.isStaleRefusal(thrown)) return await this.subscribe(channel);
-      this.#unsubscribe(channel);
+      undo();
       throw thrown;
     }
   }
@@ -208,11 +209,12 @@ export class ClientChannels {
     return wish;
   }
 
-  async #enter(channel: string, wish: Wish): Promise<void> {
+  /** Checks the client's rights, and then subscribes it. For `onRefused`, see `ClientRights.check`. */
+  async #enter(channel: string, wish: Wish, onRefused: OnRefused): Promise<void> {
     const { presence } = wish;
     try {
-      wish.info = (await this.#rights.check("subscribe", channel)).info;
-      if (presence) await this.#rights.check("presence", channel);
+      wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
+      if (presence) await this.#rights.check("presence", channel, onRefused);
     } finally {
       wish.decision?.resolve();
       wish.decision = undefined;
@@ -257,22 +259,15 @@ export class ClientChannels {
   }
 
   async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
-    const { renewals } = this.#rights;
-    try {
-      await this.#enter(channel, wish);
-    } catch (thrown) {
-      // Ignores the error if the subscription ended while `#enter()` was pending. Calling `revoke()` now
-      // could end a newer subscription, such as one made with `add()`.
+    const revoke: OnRefused = (error) => {
+      // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
+      // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (hasCode(thrown, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
-      // An error about older credentials does not count, because the newer renewal checks this subscription
-      // again. But `check()` may have asked again for the latest credentials, and that refusal must count.
-      const isRefused = hasCode(thrown, "unauthorized") && !this.#rights.isStaleRefusal(thrown);
-      const isInfoInvalid = hasCode(thrown, "too-large") || hasCode(thrown, "invalid-option");
-      if (isRefused || (isInfoInvalid && this.#rights.renewals === renewals)) {
-        this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
-      }
-    }
+      if (hasCode(error, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
+      else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+    };
+    // Other errors, such as a closed connection, leave no subscription that would have to end.
+    await this.#enter(channel, wish, revoke).catch(() => {});
   }
 
   /**

@@ -1,4 +1,4 @@
-import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
+import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
@@ -9,8 +9,7 @@ const RIGHTS_MAX = 4_096;
 
 type Action = ChannelAccess["action"];
 
-/** For each refusal, how many times its client had renewed its credentials when `authorize` was asked. */
-const RENEWALS_AT_REFUSAL = new WeakMap<FlotillaError, number>();
+export type OnRefused = (error: unknown) => void;
 
 /** Checks one client's channel permissions. Calls `authorize` and caches the rights that it grants. */
 export class ClientRights {
@@ -47,19 +46,6 @@ export class ClientRights {
     return this.#identity.userId ?? null;
   }
 
-  get renewals(): number {
-    return this.#renewals;
-  }
-
-  /**
-   * Whether `thrown` is a refusal of credentials that the client has since replaced. That happens if a
-   * renewal arrives after `check()` has rejected, and before the caller handles the error.
-   */
-  isStaleRefusal(thrown: unknown): boolean {
-    const renewals = thrown instanceof FlotillaError ? RENEWALS_AT_REFUSAL.get(thrown) : undefined;
-    return renewals !== undefined && renewals !== this.#renewals;
-  }
-
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     if (this.#given.has(channel)) this.#given.set(channel, undefined);
@@ -89,14 +75,21 @@ export class ClientRights {
   }
 
   /**
-   * Resolves if the client may do `action` in `channel`. Otherwise, rejects with `unauthorized` or
-   * `handler-failed`.
+   * Resolves if the client may do `action` in `channel`. Otherwise, rejects with `unauthorized`,
+   * `handler-failed`, or the error for an invalid `info`.
+   *
+   * Calls `onRefused` synchronously with that error, while the refusal still concerns the client's current
+   * credentials. By the time the caller sees the rejection, a renewal may have granted the right.
    */
-  async check(action: Action, channel: string): Promise<MemberOptions> {
+  async check(action: Action, channel: string, onRefused?: OnRefused): Promise<MemberOptions> {
     // The channel name is untrusted input and may not be a string.
     checkChannelName(channel);
     const key = keyOf(action, channel);
     const deadline = this.#serving.clock.now() + DECISION_MS_MAX;
+    const refuse = (error: unknown): never => {
+      onRefused?.(error);
+      throw error;
+    };
     for (;;) {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
@@ -114,27 +107,19 @@ export class ClientRights {
         // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
-        if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) throw thrown;
+        if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) refuse(thrown);
       }
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
       // a deadline, this loop would never end.
       if (this.#serving.clock.now() > deadline) {
-        throw this.#failure(
-          action,
-          channel,
-          new Error(`no answer for the latest credentials within ${DECISION_MS_MAX} ms`),
-        );
+        const cause = new Error(`no answer for the latest credentials within ${DECISION_MS_MAX} ms`);
+        refuse(this.#failure(action, channel, cause));
       }
     }
   }
 
   async #ask(action: Action, name: string): Promise<MemberOptions> {
-    const renewals = this.#renewals;
-    const refuse = (why: string): FlotillaError => {
-      const refusal = this.#refusal("unauthorized", action, name, why);
-      RENEWALS_AT_REFUSAL.set(refusal, renewals);
-      return refusal;
-    };
+    const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
     if (this.#authorize === undefined) {
       if (this.#serving.dev) return {};
       throw refuse("the server has no option authorize, which decides who may use channels");
@@ -151,7 +136,10 @@ export class ClientRights {
       throw this.#failure(action, name, thrown);
     }
     if (answer === true) return {};
-    if (isPlainObject(answer) && Object.keys(answer).join() === "info") return answer;
+    if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
+      if (action === "subscribe") infoOf(answer); // throws if the `info` is invalid
+      return answer;
+    }
     if (answer) {
       this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
         connectionId: this.#connectionId,
