@@ -1,5 +1,5 @@
 /**
- * The encoding of the four handshake messages.
+ * The encoding of the handshake messages.
  *
  * handshake packet:  type u8 | version u8 | cluster tag | nonce | encrypted [kind, core, proof]
  * `core` is a CBOR array with the fields of the message. `proof` is an HMAC over `core` and the earlier
@@ -83,7 +83,18 @@ export interface Refuse {
   readonly reason: "id-in-use" | "session-unknown";
 }
 
-export type HandshakeMessage = Hello | Reply | Confirm | Refuse;
+/**
+ * Tells the peer that the sender has stopped before their handshake has finished. It needs no proof: only a
+ * node with the secret can encrypt it, and a replay names an incarnation that has stopped anyway.
+ */
+export interface Goodbye {
+  readonly kind: "goodbye";
+  readonly from: string;
+  readonly to: string;
+  readonly incarnation: string;
+}
+
+export type HandshakeMessage = Hello | Reply | Confirm | Refuse | Goodbye;
 
 /**
  * A decoded handshake message. `core` is the encoding of its fields, `proof` is the HMAC that authenticates
@@ -96,7 +107,7 @@ export interface Signed {
   readonly proof: Bytes;
 }
 
-const KINDS = ["hello", "reply", "confirm", "refuse"] as const;
+const KINDS = ["hello", "reply", "confirm", "refuse", "goodbye"] as const;
 const PATH_ENDS = ["opened", "accepted", "none"] as const;
 const REFUSALS = ["id-in-use", "session-unknown"] as const;
 
@@ -130,6 +141,8 @@ export function encodeCore(message: HandshakeMessage): Bytes {
       ]);
     case "refuse":
       return encodeCbor([message.from, message.to, message.attempt, REFUSALS.indexOf(message.reason)]);
+    case "goodbye":
+      return encodeCbor([message.from, message.to, unhex(message.incarnation)]);
   }
 }
 
@@ -189,11 +202,8 @@ function decodeBody(body: Bytes): Omit<Signed, "keys"> {
   const core = asBytes(coreField, "the bytes of the fields");
   const proof = asBytes(proofField, "a proof");
   const fields = decodeCbor(core);
-  return {
-    message: decodeCore(KINDS[asWhole(kind, 0, 3, "a handshake kind")] as HandshakeMessage["kind"], fields),
-    core,
-    proof,
-  };
+  const index = asWhole(kind, 0, KINDS.length - 1, "a handshake kind");
+  return { message: decodeCore(KINDS[index] as HandshakeMessage["kind"], fields), core, proof };
 }
 
 function decodeCore(kind: HandshakeMessage["kind"], value: unknown): HandshakeMessage {
@@ -229,6 +239,8 @@ function decodeCore(kind: HandshakeMessage["kind"], value: unknown): HandshakeMe
       const reason = REFUSALS[asWhole(fields[3], 0, REFUSALS.length - 1, "a reason")] as Refuse["reason"];
       return { kind, ...asEnds(fields), reason };
     }
+    case "goodbye":
+      return { kind, ...asIdentity(asTuple(value, 3, "a goodbye")) };
   }
 }
 
@@ -240,11 +252,17 @@ function asEnds(fields: readonly unknown[]): { from: string; to: string; attempt
   };
 }
 
-function asIntroduction(fields: readonly unknown[]): Introduction {
+function asIdentity(fields: readonly unknown[]): { from: string; to: string; incarnation: string } {
   return {
     from: asText(fields[0], NODE_ID_BYTES_MAX, "a nodeId"),
     to: asText(fields[1], NODE_ID_BYTES_MAX, "a nodeId"),
     incarnation: hex(asBytes(fields[2], "an incarnation", INCARNATION_BYTES)),
+  };
+}
+
+function asIntroduction(fields: readonly unknown[]): Introduction {
+  return {
+    ...asIdentity(fields),
     attempt: asBytes(fields[3], "an attempt", NONCE_BYTES),
     publicKey: asBytes(fields[4], "a public key", PUBLIC_KEY_BYTES),
     tag: asWhole(fields[5], 0, 0xffff_ffff, "a tag"),

@@ -56,11 +56,11 @@ export class ClusterLinks implements Links {
 
   /**
    * Whether this node is still connecting to the nodes that were running when it started. This is true while
-   * the transport looks for nodes, and while a node that was found has not proven its identity.
+   * the transport looks for nodes, and while a node that was found has neither proven its identity nor left.
    */
   get isDiscovering(): boolean {
     return this.#node.transport.isDiscovering === true ||
-      [...this.#peers.values()].some(({ hinted, proven }) => hinted && !proven);
+      [...this.#peers.values()].some(({ isAwaited }) => isAwaited);
   }
 
   register(port: number, service: LinkService): void {
@@ -163,8 +163,9 @@ export class ClusterLinks implements Links {
     this.#ticker?.cancel();
     this.#announcer?.cancel();
     const spaces = [...this.#node.spaces.values()];
+    const goodbyes = [...this.#peers.values()].map((peer) => peer.sayGoodbye());
     for (const peer of this.#peers.values()) peer.stop();
-    await Promise.all(spaces.map((space) => space.flushed()));
+    await Promise.all([...goodbyes, ...spaces.map((space) => space.flushed())]);
     await this.#starting?.catch(() => undefined);
     await this.#node.transport.stop();
     this.#peers.clear();

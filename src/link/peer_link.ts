@@ -4,9 +4,9 @@ import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Path } from "../transport.ts";
 import type { Agreement } from "./agreement.ts";
-import type { ClusterKeys } from "./cluster_keys.ts";
+import { type ClusterKeys, IV_BYTES } from "./cluster_keys.ts";
 import type { DownReason, PeerInfo, PeerStatus } from "./contract.ts";
-import type { Refuse, Signed } from "./handshake_wire.ts";
+import { encodeCore, type Refuse, sealHandshake, type Signed } from "./handshake_wire.ts";
 import { type HandshakeLink, Initiator } from "./initiator.ts";
 import type { LocalNode } from "./local_node.ts";
 import { PacketSpace, type PacketSpaceOptions } from "./packet_space.ts";
@@ -36,6 +36,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   readonly nodeId: string;
   readonly quality: LinkQuality = new LinkQuality();
   readonly #node: LocalNode;
+  readonly #keys: ClusterKeys;
   readonly #fatal: (error: FlotillaError) => void;
   readonly #initiator: Initiator;
   readonly #responder: Responder;
@@ -49,6 +50,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
   #session: LinkSession | undefined;
   /** The peer's incarnation in the latest session. */
   #incarnation: string | null = null;
+  /** The incarnation of the peer that has said goodbye, if any. */
+  #stoppedIncarnation: string | undefined;
   #lastHeardAt = 0;
   #downAt = 0;
   #hasLeft = false;
@@ -66,6 +69,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   constructor(nodeId: string, node: LocalNode, keys: ClusterKeys, fatal: (error: FlotillaError) => void) {
     this.nodeId = nodeId;
     this.#node = node;
+    this.#keys = keys;
     this.#fatal = fatal;
     this.#initiator = new Initiator(node, keys, this);
     this.#responder = new Responder(node, this, this.#initiator);
@@ -89,6 +93,11 @@ export class PeerLink implements HandshakeLink, SessionLink {
   /** Whether the peer is reachable according to the transport. */
   get hinted(): boolean {
     return this.#reachable || this.#paths.size > 0;
+  }
+
+  /** Whether the peer seems to run, but has not finished its first handshake with this node. */
+  get isAwaited(): boolean {
+    return this.hinted && !this.proven && this.#stoppedIncarnation === undefined;
   }
 
   get paths(): readonly (Path | undefined)[] {
@@ -169,7 +178,30 @@ export class PeerLink implements HandshakeLink, SessionLink {
         return this.#responder.onConfirm(message, core, proof, path);
       case "refuse":
         return this.#initiator.onRefuse(message, core, proof);
+      case "goodbye":
+        this.#stoppedIncarnation = message.incarnation;
+        if (this.#session?.incarnation === message.incarnation) this.end("left");
+        return Promise.resolve();
     }
+  }
+
+  /**
+   * Tells a peer with an unfinished first handshake that this node stops. Otherwise the peer would wait for
+   * this node until a timeout. Must be called before `stop()`.
+   */
+  async sayGoodbye(): Promise<void> {
+    if (!this.isAwaited) return;
+    const { paths } = this;
+    const { nodeId, incarnation, random } = this.#node;
+    const core = encodeCore({ kind: "goodbye", from: nodeId, to: this.nodeId, incarnation });
+    const packet = await sealHandshake(
+      this.#keys,
+      "goodbye",
+      core,
+      new Uint8Array(0),
+      random.bytes(IV_BYTES),
+    );
+    for (const path of paths) this.#node.send(this.nodeId, packet, path);
   }
 
   openSpace(options: PacketSpaceOptions): PacketSpace {
@@ -182,6 +214,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
   }
 
   commit(agreement: Agreement, space: PacketSpace): void {
+    // The peer's goodbye may arrive while this node is still verifying the peer's `confirm` message.
+    if (agreement.incarnation === this.#stoppedIncarnation) return space.close();
     const pathClosed = !this.paths.includes(space.path);
     if (pathClosed || (agreement.resumed && this.#session?.id !== agreement.sessionId)) {
       space.close();

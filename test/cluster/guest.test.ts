@@ -146,6 +146,27 @@ test("a started guest does not wait for another guest that never answers its han
   await sim.stop();
 });
 
+describe.each([["guest", true], ["node", false]])("a starting %s", (_, guest) => {
+  // The lower nodeId starts the handshake. Each of its messages takes 10 ms.
+  test.each([
+    ["before it answers the hello", "f", 5],
+    ["after it has answered the hello", "f", 15],
+    ["after it has sent its hello", "h", 5],
+    ["after it has sent its confirm", "h", 25],
+  ])("does not wait for a guest that leaves %s", async (_, nodeId, leavesAfterMs) => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 10 } });
+    await sim.node("a");
+    const leaving = await sim.node("g", { guest: true });
+    await sim.clock.advance(200);
+    sim.clock.timer(leavesAfterMs, () => void leaving.cluster.shutdown({ force: true }));
+    const startedAt = sim.clock.now();
+    const { cluster } = await sim.node(nodeId, { guest });
+    expect(await sim.settle(cluster.channel("news").publish("hi"))).toEqual({ connections: 0, unknown: 0 });
+    expect(sim.clock.now() - startedAt).toBeLessThan(200);
+    await sim.stop();
+  });
+});
+
 test("a node forgets a guest soon after the guest has left", async () => {
   const clock = new SimClock({ pending: pendingCrypto });
   const hub = new MemoryHub({ clock, random: seededRandom(1) });

@@ -170,6 +170,8 @@ describe("handshakes", () => {
     expect(sent).toBeGreaterThan(1);
     expect(sent).toBeLessThan(20);
     await links.stop();
+    // The transport above reports the goodbye as undeliverable, too.
+    await clock.advance(1);
     expect(clock.timers).toBe(0);
   });
 

@@ -169,6 +169,7 @@ describe("handshake packets", () => {
     },
     { kind: "confirm", ...ends, plain: false, received },
     { kind: "refuse", ...ends, reason: "id-in-use" },
+    { kind: "goodbye", from: ends.from, to: ends.to, incarnation: introduction.incarnation },
   ];
   const nonce = new Uint8Array(12);
 
