@@ -25,12 +25,12 @@ export class Guest extends ClusterManager {
   /**
    * Resolves when this node is connected to the other nodes, so that it can reach every client of the
    * cluster. If only some nodes answer in time, resolves without the others. If no node answers, shuts down
-   * and rejects with `timeout`. Rejects with `not-running` if the guest stops while it waits.
+   * and rejects with `timeout`; other guests and witnesses do not count. Rejects with `not-running` if the guest stops while it waits.
    */
   override async start(): Promise<void> {
     await super.start();
-    await this.#until(FIRST_NODE_MS_MAX, () => this.#hasMet);
-    if (!this.#hasMet) {
+    await this.#until(FIRST_NODE_MS_MAX, () => this.hasMetHost);
+    if (!this.hasMetHost) {
       await this.shutdown({ force: true });
       throw new FlotillaError(
         "timeout",
@@ -61,10 +61,6 @@ export class Guest extends ClusterManager {
       "unsupported",
       `cannot register ${shown(connectionId)}: a guest has no clients of its own`,
     );
-  }
-
-  get #hasMet(): boolean {
-    return [...this.#parts.links.sessions()].length > 0;
   }
 
   async #until(timeoutMs: number, condition: () => boolean): Promise<void> {

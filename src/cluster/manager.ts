@@ -134,7 +134,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       joined: (options) => this.#joined("ask other nodes", options),
     });
     this.#events = new Emitter(logger);
-    this.#statuses = new NodeStatuses(links);
+    this.#statuses = new NodeStatuses(links, !this.#takesNoClients);
     this.#overview = new Overview({ ...parts, statuses: this.#statuses });
     this.#connections = new ConnectionHealth(directory);
     this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
@@ -185,6 +185,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   /** Whether this node is still connecting to the nodes that were running when it started. */
   protected get isDiscovering(): boolean {
     return this.#parts.links.isDiscovering;
+  }
+
+  /** See `NodeStatuses.hasMetHost`. */
+  protected get hasMetHost(): boolean {
+    return this.#statuses.hasMetHost;
   }
 
   /** See `NodeStatuses.hasMetAll`. */

@@ -24,14 +24,18 @@ const UNKNOWN: NodeStatus = { publicUrl: null, draining: false };
 export class NodeStatuses implements LinkService {
   readonly #links: Pick<Links, "sessions" | "peer">;
   readonly #peers = new Map<string, NodeStatus>();
-  /** By peer: the other nodes that were up and accepted clients when the peer sent its status. */
+  readonly #isHost: boolean;
+  /** The connected peers that are hosts. A host is a node that can have clients: no guest and no witness. */
+  readonly #hosts = new Set<string>();
+  /** By peer: the other hosts that were up when the peer sent its status. */
   readonly #namedBy = new Map<string, readonly string[]>();
   #own: NodeStatus = UNKNOWN;
   /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */
   onTarget: () => void = () => {};
 
-  constructor(links: Pick<Links, "sessions" | "peer">) {
+  constructor(links: Pick<Links, "sessions" | "peer">, isHost: boolean) {
     this.#links = links;
+    this.#isHost = isHost;
   }
 
   get own(): NodeStatus {
@@ -56,6 +60,11 @@ export class NodeStatuses implements LinkService {
     return this.#peers.get(nodeId) ?? UNKNOWN;
   }
 
+  /** Whether this node is connected to a peer that can have clients. */
+  get hasMetHost(): boolean {
+    return this.#hosts.size > 0;
+  }
+
   /** Whether every peer has sent its status, and this node has met all nodes that the peers have named. */
   get hasMetAll(): boolean {
     return [...this.#links.sessions()].every(({ nodeId }) =>
@@ -70,27 +79,34 @@ export class NodeStatuses implements LinkService {
   down(session: Session): void {
     this.#peers.delete(session.nodeId);
     this.#namedBy.delete(session.nodeId);
+    this.#hosts.delete(session.nodeId);
   }
 
   /** Handles the status that a peer has sent. Throws `malformed` if it is invalid. */
   frame(session: Session, _lane: Lane, payload: Uint8Array<ArrayBuffer>): void {
-    const [publicUrl, draining, others] = asTuple(decodeCbor(payload), 3, "a node status");
+    const [publicUrl, draining, isHost, others] = asTuple(decodeCbor(payload), 4, "a node status");
     const wasTarget = isTarget(this.#peers.get(session.nodeId));
     const status = {
       publicUrl: publicUrl === null ? null : asText(publicUrl, PUBLIC_URL_BYTES_MAX, "a public URL"),
       draining: asWhole(draining, 0, 1, "a flag") === 1,
     };
     const named = asList(others, "a list of nodes").map((id) => asText(id, NODE_ID_BYTES_MAX, "a nodeId"));
+    if (asWhole(isHost, 0, 1, "a flag") === 1) this.#hosts.add(session.nodeId);
     this.#namedBy.set(session.nodeId, named);
     this.#peers.set(session.nodeId, status);
     if (!wasTarget && isTarget(status)) this.onTarget();
   }
 
   #tell(session: Session): void {
-    const others = [...this.#peers.keys()].filter((nodeId) =>
-      nodeId !== session.nodeId && !this.of(nodeId).draining && this.#links.peer(nodeId)?.status === "up"
+    const others = [...this.#hosts].filter((nodeId) =>
+      nodeId !== session.nodeId && this.#links.peer(nodeId)?.status === "up"
     );
-    session.send(CONTROL, STATUS_PORT, encodeCbor([this.#own.publicUrl, this.#own.draining ? 1 : 0, others]));
+    const { publicUrl, draining } = this.#own;
+    session.send(
+      CONTROL,
+      STATUS_PORT,
+      encodeCbor([publicUrl, draining ? 1 : 0, this.#isHost ? 1 : 0, others]),
+    );
   }
 }
 

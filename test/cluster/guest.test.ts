@@ -106,6 +106,20 @@ test("a guest fails to start when no node answers", async () => {
   expect(passer.running).toBe(false);
 });
 
+test("guests that meet only each other fail to start", async () => {
+  const sim = new SimCluster(1);
+  const guests = ["guest-1", "guest-2"].map((nodeId) => new SimClusterNode(sim, nodeId, { guest: true }));
+  const codes = await sim.settle(Promise.all(guests.map(({ cluster }) => codeOf(cluster.start()))));
+  expect(codes).toEqual(["timeout", "timeout"]);
+});
+
+test("a guest starts if its only node has been drained", async () => {
+  const sim = new SimCluster(1);
+  await sim.settle((await sim.node("a")).cluster.drain());
+  expect((await sim.node("guest", { guest: true })).cluster.running).toBe(true);
+  await sim.stop();
+});
+
 test("start() rejects with `not-running` if a guest is shut down while it waits for a node", async () => {
   const sim = new SimCluster(1);
   const { cluster } = new SimClusterNode(sim, "guest", { guest: true });
@@ -133,6 +147,18 @@ describe("a guest whose transport discovers a node late, as a broker does if the
     expect(bob.received.map((frame) => frame[0])).toEqual(kinds);
     await sim.stop();
   });
+});
+
+test("a guest waits for a node that is discovered late, even if the node is draining", async () => {
+  const sim = new SimCluster(1);
+  await sim.node("a");
+  const b = await sim.node("b");
+  await sim.whole();
+  await sim.settle(b.cluster.drain());
+  sim.hub.cut("b", "guest");
+  sim.clock.timer(300, () => sim.hub.heal());
+  expect((await sim.node("guest", { guest: true })).events).toEqual(["up a", "up b"]);
+  await sim.stop();
 });
 
 test("a started guest does not wait for another guest that never answers its handshake", async () => {
