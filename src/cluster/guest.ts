@@ -52,7 +52,7 @@ export class Guest extends ClusterManager {
    * leave before their handshake has finished.
    */
   protected override get isDiscovering(): boolean {
-    return !this.#hasStarted || (super.isDiscovering && !this.hasMetAll);
+    return !this.#hasStarted || (this.#parts.links.isDiscovering && !this.hasMetAll);
   }
 
   /** Always throws `unsupported`, because a guest has no clients of its own. */

@@ -184,7 +184,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   /** Whether this node is still connecting to the nodes that were running when it started. */
   protected get isDiscovering(): boolean {
-    return this.#parts.links.isDiscovering;
+    const { links } = this.#parts;
+    return links.isDiscovering || (links.mayOverlookNodes && !this.hasMetAll);
   }
 
   /** See `NodeStatuses.hasMetHost`. */

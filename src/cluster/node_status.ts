@@ -1,7 +1,14 @@
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { NODE_ID_BYTES_MAX, PUBLIC_URL_BYTES_MAX } from "../lib/limits.ts";
 import { asList, asText, asTuple, asWhole } from "../lib/shape.ts";
-import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../link/contract.ts";
+import {
+  CONTROL,
+  type DownReason,
+  type Lane,
+  type Links,
+  type LinkService,
+  type Session,
+} from "../link/contract.ts";
 import { checkPublicUrl } from "./options.ts";
 
 /** The link port (a service id, not a TCP port) for node status frames. */
@@ -27,7 +34,7 @@ export class NodeStatuses implements LinkService {
   readonly #isHost: boolean;
   /** The connected peers that are hosts. A host is a node that can have clients: no guest and no witness. */
   readonly #hosts = new Set<string>();
-  /** By peer: the other hosts that were up when the peer sent its status. */
+  /** By peer: the other hosts to which that peer was connected when it last sent its status. */
   readonly #namedBy = new Map<string, readonly string[]>();
   #own: NodeStatus = UNKNOWN;
   /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */
@@ -76,10 +83,12 @@ export class NodeStatuses implements LinkService {
     this.#tell(session);
   }
 
-  down(session: Session): void {
+  down(session: Session, reason: DownReason): void {
     this.#peers.delete(session.nodeId);
     this.#namedBy.delete(session.nodeId);
-    this.#hosts.delete(session.nodeId);
+    if (!this.#hosts.delete(session.nodeId) || reason === "stopping") return;
+    // A starting peer may be waiting for the lost host, because this node has named it.
+    for (const other of this.#links.sessions()) this.#tell(other);
   }
 
   /** Handles the status that a peer has sent. Throws `malformed` if it is invalid. */
@@ -98,9 +107,7 @@ export class NodeStatuses implements LinkService {
   }
 
   #tell(session: Session): void {
-    const others = [...this.#hosts].filter((nodeId) =>
-      nodeId !== session.nodeId && this.#links.peer(nodeId)?.status === "up"
-    );
+    const others = [...this.#hosts].filter((nodeId) => nodeId !== session.nodeId);
     const { publicUrl, draining } = this.#own;
     session.send(
       CONTROL,

@@ -63,6 +63,14 @@ export class ClusterLinks implements Links {
       [...this.#peers.values()].some(({ isAwaited }) => isAwaited);
   }
 
+  /**
+   * Whether the transport finds nodes only by their answers to a broadcast. Its discovery then overlooks a
+   * node that is too busy to answer in time.
+   */
+  get mayOverlookNodes(): boolean {
+    return !this.#node.transport.features.has("paths");
+  }
+
   register(port: number, service: LinkService): void {
     if (this.#state !== "new") {
       throw new FlotillaError(

@@ -79,6 +79,41 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
+  test.each([["busy", 0, 1_000], ["suspect", 3_000, 500]])(
+    "a new node waits for a %s peer that its transport discovers late, as a broker does",
+    async (_, silentMs, delayMs) => {
+      await using it = await world();
+      const { sim, b } = it;
+      b.connect("bob");
+      await sim.settle(b.cluster.channel("news").add("bob"));
+      b.clock.pause();
+      await sim.clock.advance(silentMs);
+      sim.hub.cut("b", "d");
+      sim.clock.timer(delayMs, () => {
+        b.clock.resume();
+        sim.hub.heal();
+      });
+      const d = await sim.node("d");
+      d.connect("dan");
+      const published = d.cluster.channel("news").publish("from d");
+      await sim.settle(d.cluster.channel("sport").add("dan"));
+      const reachedOne = { connections: 1, unknown: 0 };
+      expect(await sim.settle(b.cluster.channel("sport").publish("from b"))).toEqual(reachedOne);
+      expect(await sim.settle(published)).toEqual(reachedOne);
+    },
+  );
+
+  test("a new node stops waiting for a peer that leaves before the transport has discovered it", async () => {
+    await using it = await world();
+    const { sim, b } = it;
+    sim.hub.cut("b", "d");
+    const d = await sim.node("d");
+    await sim.clock.advance(100);
+    expect(d.cluster.ready).toBe(false);
+    await sim.settle(b.cluster.shutdown());
+    await sim.clock.runUntil(() => d.cluster.ready, 100);
+  });
+
   test("a publication in a channel without subscribers reaches nobody", async () => {
     await using it = await world();
     const { sim, a } = it;
