@@ -1,6 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { pendingCrypto } from "../support/pending_crypto.ts";
 import { met, numbered, numberOf, SimLinks, TEST_PORT } from "../support/sim_links.ts";
+import type { Bytes } from "../../src/lib/bytes.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
 
 describe("links", () => {
@@ -89,6 +90,37 @@ describe("links", () => {
         expect({ round, timers: sim.clock.timers }).toEqual({ round, timers: 0 });
       }
     }
+  });
+
+  test("a goodbye that overtakes the confirm prevents the session, and its replay does not harm the next incarnation", async () => {
+    const sim = new SimLinks(6, { faults: { latencyMs: 10 } });
+    const [a, b] = [sim.node("a"), sim.node("b")];
+    await sim.start(a, b);
+    // Holds back what `a` sends after its hello.
+    await sim.clock.advance(15);
+    const held: Bytes[] = [];
+    const untap = sim.hub.tap(({ from, packet }) => {
+      if (from === "a") held.unshift(packet.slice());
+      return from !== "a";
+    });
+    await sim.clock.advance(10);
+    await sim.settle(a.links.stop());
+    untap();
+    expect(held).toHaveLength(2);
+    const deliver = async (): Promise<void> => {
+      for (const packet of held) {
+        sim.hub.inject("a", "b", packet);
+        await sim.clock.advance(1);
+      }
+    };
+    await deliver();
+    expect(b.heard).toEqual([]);
+    await sim.start(sim.node("a"));
+    await deliver();
+    await sim.clock.runUntil(() => b.count("up") === 1, 100);
+    await deliver();
+    expect(b.count("down")).toBe(0);
+    await sim.stop();
   });
 
   test("stopping a node's links while they probe a peer leaves no timer running", async () => {
