@@ -25,7 +25,8 @@ export class Guest extends ClusterManager {
   /**
    * Resolves when this node is connected to the other nodes, so that it can reach every client of the
    * cluster. If only some nodes answer in time, resolves without the others. If no node answers, shuts down
-   * and rejects with `timeout`; other guests and witnesses do not count. Rejects with `not-running` if the guest stops while it waits.
+   * and rejects with `timeout`; other guests and witnesses do not count. Rejects with `not-running` if the
+   * guest stops while it waits.
    */
   override async start(): Promise<void> {
     await super.start();
