@@ -106,6 +106,20 @@ test("a guest fails to start when no node answers", async () => {
   expect(passer.running).toBe(false);
 });
 
+test("guests that meet only each other fail to start", async () => {
+  const sim = new SimCluster(1);
+  const guests = ["guest-1", "guest-2"].map((nodeId) => new SimClusterNode(sim, nodeId, { guest: true }));
+  const codes = await sim.settle(Promise.all(guests.map(({ cluster }) => codeOf(cluster.start()))));
+  expect(codes).toEqual(["timeout", "timeout"]);
+});
+
+test("a guest starts if its only node has been drained", async () => {
+  const sim = new SimCluster(1);
+  await sim.settle((await sim.node("a")).cluster.drain());
+  expect((await sim.node("guest", { guest: true })).cluster.running).toBe(true);
+  await sim.stop();
+});
+
 test("start() rejects with `not-running` if a guest is shut down while it waits for a node", async () => {
   const sim = new SimCluster(1);
   const { cluster } = new SimClusterNode(sim, "guest", { guest: true });
@@ -135,6 +149,18 @@ describe("a guest whose transport discovers a node late, as a broker does if the
   });
 });
 
+test("a guest waits for a node that is discovered late, even if the node is draining", async () => {
+  const sim = new SimCluster(1);
+  await sim.node("a");
+  const b = await sim.node("b");
+  await sim.whole();
+  await sim.settle(b.cluster.drain());
+  sim.hub.cut("b", "guest");
+  sim.clock.timer(300, () => sim.hub.heal());
+  expect((await sim.node("guest", { guest: true })).events).toEqual(["up a", "up b"]);
+  await sim.stop();
+});
+
 test("a started guest does not wait for another guest that never answers its handshake", async () => {
   const sim = new SimCluster(1);
   await sim.node("a");
@@ -144,6 +170,27 @@ test("a started guest does not wait for another guest that never answers its han
   const published = await sim.settle(cluster.channel("news").publish("hi", { timeoutMs: 100 }));
   expect(published).toEqual({ connections: 0, unknown: 0 });
   await sim.stop();
+});
+
+describe.each([["guest", true], ["node", false]])("a starting %s", (_, guest) => {
+  // The lower nodeId starts the handshake. Each of its messages takes 10 ms.
+  test.each([
+    ["before it answers the hello", "f", 5],
+    ["after it has answered the hello", "f", 15],
+    ["after it has sent its hello", "h", 5],
+    ["after it has sent its confirm", "h", 25],
+  ])("does not wait for a guest that leaves %s", async (_, nodeId, leavesAfterMs) => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 10 } });
+    await sim.node("a");
+    const leaving = await sim.node("g", { guest: true });
+    await sim.clock.advance(200);
+    sim.clock.timer(leavesAfterMs, () => void leaving.cluster.shutdown({ force: true }));
+    const startedAt = sim.clock.now();
+    const { cluster } = await sim.node(nodeId, { guest });
+    expect(await sim.settle(cluster.channel("news").publish("hi"))).toEqual({ connections: 0, unknown: 0 });
+    expect(sim.clock.now() - startedAt).toBeLessThan(200);
+    await sim.stop();
+  });
 });
 
 test("a node forgets a guest soon after the guest has left", async () => {
