@@ -6,9 +6,8 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkOptions, oneOf, type OptionRules } from "../lib/option_rules.ts";
-import { CONTROL, type Links } from "../link/contract.ts";
+import { CONTROL, type Links, MESSAGES } from "../link/contract.ts";
 import type { RaftPart } from "../raft/contract.ts";
-import type { ClusterRouter } from "../router/router.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
 import type { ClusterEvents, DrainBatch, DrainOptions, DrainReport } from "./contract.ts";
 import { ARRIVED_SHARE, BATCH_MS_MAX, BATCH_SIZE_FIRST, nextBatchSize } from "./drain_pace.ts";
@@ -66,7 +65,6 @@ export interface DrainParts {
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
-  readonly router: Pick<ClusterRouter, "hasReplies">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
@@ -142,8 +140,22 @@ export class Drain {
     this.#isShutdown ||= isShutdown;
     return this.#running ??= this.#run().finally(() => {
       this.#running = undefined;
-      this.#deadline = Infinity;
+      // The deadline of a shutdown also applies to `awaitSentMessages()`.
+      if (!this.#isShutdown) this.#deadline = Infinity;
     });
+  }
+
+  /**
+   * Waits until the peers have acknowledged everything on the messages lane, or until the deadline of the
+   * shutdown. This includes the frames that services have queued, because they refill the lane as soon as it
+   * has room. Stop the services first, or steady traffic could keep the lane busy until the deadline.
+   */
+  async awaitSentMessages(): Promise<void> {
+    const { links } = this.#parts;
+    await this.#until(
+      Infinity,
+      () => [...links.sessions()].every((each) => each.pendingBytes(MESSAGES) === 0),
+    );
   }
 
   async #run(): Promise<DrainReport> {
@@ -304,7 +316,7 @@ export class Drain {
   /**
    * Waits until the redirected clients have reconnected to other nodes, or progress stalls. During a
    * shutdown, also waits until this node's streams have ended, its SDK clients have sent their last messages,
-   * all client messages have been handled, and the clients' replies have reached the nodes that asked.
+   * and all client messages have been handled.
    */
   async #awaitOthers(): Promise<void> {
     const { clock } = this.#parts;
@@ -351,8 +363,8 @@ export class Drain {
 
   /** Whether data would be lost if this node stopped now. */
   #isBusy(): boolean {
-    const { directory, router, unhandled } = this.#parts;
-    if (this.#hasStreams() || unhandled.messages > 0 || router.hasReplies) return true;
+    const { directory, unhandled } = this.#parts;
+    if (this.#hasStreams() || unhandled.messages > 0) return true;
     for (const { outbox } of directory.localConnections()) if (outbox.departing) return true;
     return false;
   }

@@ -144,7 +144,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       links,
       directory,
       raft,
-      router: parts.router,
       streams: this.#streams,
       statuses: this.#statuses,
       overview: this.#overview,
@@ -663,6 +662,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#joining.stop();
     this.#channels.stop();
     this.#nodeRequests.stop();
+    await this.#drain.awaitSentMessages();
     await links.stop();
     raft?.stop();
     // The directory must stop after the links, because ending a peer session still updates the directory.

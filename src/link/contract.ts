@@ -58,8 +58,6 @@ export interface Session {
   datagram(port: number, payload: Uint8Array<ArrayBuffer>): boolean;
   /** Returns how many bytes of frames on this lane the peer has not acknowledged yet. */
   pendingBytes(lane: Lane): number;
-  /** Returns how many bytes of frames on this lane the peer has acknowledged since the session began. */
-  acknowledgedBytes(lane: Lane): number;
 }
 
 export type SendResult = "sent" | "full" | "ended";

@@ -58,11 +58,6 @@ export class LaneSender {
     return this.#queuedOffset - this.#ackedOffset;
   }
 
-  /** The number of bytes before the oldest unacknowledged fragment. */
-  get acknowledgedBytes(): number {
-    return this.#ackedOffset;
-  }
-
   get hasLost(): boolean {
     return this.#lost.size > 0;
   }

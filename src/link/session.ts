@@ -168,10 +168,6 @@ export class LinkSession implements Session {
     return this.#sender(lane).pendingBytes;
   }
 
-  acknowledgedBytes(lane: Lane): number {
-    return this.#sender(lane).acknowledgedBytes;
-  }
-
   send(lane: Lane, port: number, frame: Bytes, head?: Bytes): SendResult {
     if (!this.#live) return "ended";
     const bytes = head === undefined ? frame.byteLength : head.byteLength + frame.byteLength;

@@ -90,6 +90,7 @@ export class NodeRequests implements LinkService {
    */
   readonly #waiting = new Map<string, number>();
   readonly #writer = new ByteWriter();
+  #stopped = false;
 
   /** Registers this service with the links. Must run before the links start. */
   constructor(context: NodeRequestsContext) {
@@ -197,8 +198,12 @@ export class NodeRequests implements LinkService {
     return reply;
   }
 
-  /** Rejects all current and future requests with `not-running`. Idempotent. */
+  /**
+   * Rejects all current and future requests of this node with `not-running`. Answers further requests of peers
+   * with `node-lost`. Idempotent.
+   */
   stop(): void {
+    this.#stopped = true;
     this.#replies.stop();
   }
 
@@ -239,6 +244,7 @@ export class NodeRequests implements LinkService {
     const data = isText ? asText(payload, "the text of a request") : payload;
     if (!isRequest) return this.#replies.answered(session, number, data);
     if (!this.#handlers.has(topic)) return this.#refuse(session, number, topic);
+    if (this.#stopped) return this.#reply(session, number, stopping(this.#context.links.nodeId));
     void this.#answer(topic, data, session.nodeId).then((reply) => this.#reply(session, number, reply));
   }
 
@@ -361,6 +367,13 @@ function sendOrExplain(queue: FrameQueue, frame: Frame, nodeId: string): Flotill
 function noHandler(nodeId: string, topic: string): FlotillaError {
   const problem = `the node has no handler for ${shown(topic)}`;
   return new FlotillaError("unsupported", `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
+}
+
+function stopping(nodeId: string): FlotillaError {
+  return new FlotillaError(
+    "node-lost",
+    `cannot get a reply from node ${shown(nodeId)}: the node is stopping`,
+  );
 }
 
 function checkTopic(topic: unknown): void {

@@ -39,8 +39,6 @@ export class PeerCalls implements Carrier {
   readonly #queue = new Set<Group | Bytes>();
   /** Maps each queued call to the entry of `#queue` that contains the call. */
   readonly #queued = new Map<Call, Group>();
-  /** The position in the messages lane at which the last reply that was sent ends, in bytes. */
-  #repliesEnd = 0;
 
   /**
    * `answered` is called once for each call that was passed to `hand()`, unless `forget()` was called for it.
@@ -66,12 +64,6 @@ export class PeerCalls implements Carrier {
   /** How many calls are not answered yet, including those that were not sent yet. */
   get size(): number {
     return this.#sent.size + this.#queued.size;
-  }
-
-  /** Whether a client's reply is queued, or was sent and is not acknowledged yet. */
-  get hasReplies(): boolean {
-    for (const entry of this.#queue) if (entry instanceof Uint8Array) return true;
-    return this.session.acknowledgedBytes(MESSAGES) < this.#repliesEnd;
   }
 
   /**
@@ -180,25 +172,16 @@ export class PeerCalls implements Carrier {
 
   #sendReply(frame: Bytes): boolean {
     // If new replies could bypass the queue, they would keep the lane full and starve the queued entries.
-    if (this.#queue.size === 0 && this.#handOverReply(frame) !== "full") return true;
+    if (this.#queue.size === 0 && this.session.send(MESSAGES, ROUTER_PORT, frame) !== "full") return true;
     if (!this.budget.take(frame.byteLength + CALL_OVERHEAD_BYTES)) return false;
     this.#queue.add(compactBytes(frame));
     return true;
   }
 
   #sendQueuedReply(frame: Bytes): boolean {
-    if (this.#handOverReply(frame) !== "sent") return false;
+    if (this.session.send(MESSAGES, ROUTER_PORT, frame) !== "sent") return false;
     this.#unqueueReply(frame);
     return true;
-  }
-
-  #handOverReply(frame: Bytes): SendResult {
-    const { session } = this;
-    const result = session.send(MESSAGES, ROUTER_PORT, frame);
-    if (result === "sent") {
-      this.#repliesEnd = session.acknowledgedBytes(MESSAGES) + session.pendingBytes(MESSAGES);
-    }
-    return result;
   }
 
   #unqueueReply(frame: Bytes): void {

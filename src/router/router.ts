@@ -242,11 +242,6 @@ export class ClusterRouter implements LinkService {
     return this.#flows.routed;
   }
 
-  /** Whether a reply of one of this node's clients is still on its way to the node that asked. */
-  get hasReplies(): boolean {
-    return [...this.#peers.values()].some((peer) => peer.hasReplies);
-  }
-
   get inFlight(): InFlight {
     let calls = 0;
     let { waitingBytes } = this.#flows;

@@ -369,6 +369,50 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
+  /** Node `b` has ten finished replies for node `a`. They need a second to arrive. */
+  async function slowReplies(seed: number) {
+    const sim = new SimCluster(seed);
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.whole();
+    let handled = 0;
+    b.cluster.onNodeRequest("report", () => {
+      handled++;
+      return new Uint8Array(1e6);
+    });
+    sim.hub.setFaults({ bytesPerSecond: 10_000_000 }, "b", "a");
+    const outcomes = Array.from({ length: 10 }, () => codeOf(a.cluster.requestNode("b", "report", "")));
+    await sim.clock.runUntil(() => handled === 10, 1_000);
+    return { sim, b, outcomes: Promise.all(outcomes) };
+  }
+
+  test("shutdown waits until the replies of finished handlers have reached the node that asked", async () => {
+    const { sim, b, outcomes } = await slowReplies(82);
+    await leave(sim, b);
+    expect(await sim.settle(outcomes)).toEqual(Array(10).fill("resolved"));
+    await sim.stop();
+  });
+
+  test("shutdown stops waiting for replies to arrive at its deadline", async () => {
+    const { sim, b, outcomes } = await slowReplies(83);
+    await leave(sim, b, 400);
+    expect(await sim.settle(outcomes)).toContain("node-lost");
+    await sim.stop();
+  });
+
+  test("steady requests of another node do not delay a shutdown", async () => {
+    const sim = new SimCluster(84);
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.whole();
+    b.cluster.onNodeRequest("echo", (data) => data);
+    sim.hub.setFaults({ latencyMs: 10 });
+    const asking = every(sim.clock, 1, () => void codeOf(a.cluster.requestNode("b", "echo", "?")));
+    const startedAt = sim.clock.now();
+    await leave(sim, b);
+    expect(sim.clock.now() - startedAt).toBeLessThan(1_000);
+    asking.cancel();
+    await sim.stop();
+  });
+
   test("shutdown does not wait for publications that follow a client's reply", async () => {
     const sim = new SimCluster(81);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
@@ -378,7 +422,9 @@ describe("a leaving node", () => {
     await sim.settle(a.cluster.request("bob", "?"));
     b.cluster.unregisterConnection("bob", client);
     const publishing = every(sim.clock, 1, () => void b.cluster.broadcast("news").catch(() => {}));
-    expect((await leave(sim, b)).ms).toBeLessThan(1_000);
+    const startedAt = sim.clock.now();
+    await leave(sim, b);
+    expect(sim.clock.now() - startedAt).toBeLessThan(1_000);
     publishing.cancel();
     await sim.stop();
   });

@@ -282,7 +282,6 @@ test("if several nodes announced the same raftId, PeerTable returns the node tha
     send: () => "sent",
     datagram: () => true,
     pendingBytes: () => 0,
-    acknowledgedBytes: () => 0,
   });
   const [before, after] = [session("b"), session("a")];
   table.up(before);

@@ -67,7 +67,6 @@ class FakeSession implements Session {
   }
 
   readonly pendingBytes = (): number => 0;
-  readonly acknowledgedBytes = (): number => 0;
 }
 
 class FakeHost implements LegHost {

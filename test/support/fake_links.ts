@@ -15,7 +15,6 @@ interface LaneState {
   readonly frames: { port: number; frame: Bytes; arrivesAt: number }[];
   /** The total size of unacknowledged frames, in bytes. */
   pendingBytes: number;
-  acknowledgedBytes: number;
   refused: boolean;
 }
 
@@ -34,12 +33,7 @@ export class FakeSession implements Session {
   tamper: (frame: Bytes) => Bytes | undefined = (frame) => frame;
   readonly owner: FakeLinks;
   readonly #network: FakeNetwork;
-  readonly #lanes: readonly LaneState[] = LANES.map(() => ({
-    frames: [],
-    pendingBytes: 0,
-    acknowledgedBytes: 0,
-    refused: false,
-  }));
+  readonly #lanes: readonly LaneState[] = LANES.map(() => ({ frames: [], pendingBytes: 0, refused: false }));
   #held = false;
 
   constructor(network: FakeNetwork, owner: FakeLinks, nodeId: string) {
@@ -78,10 +72,6 @@ export class FakeSession implements Session {
     return this.#lane(lane).pendingBytes;
   }
 
-  acknowledgedBytes(lane: Lane): number {
-    return this.#lane(lane).acknowledgedBytes;
-  }
-
   /** Stops the delivery of frames until `release()` is called. */
   hold(): void {
     this.#held = true;
@@ -115,7 +105,6 @@ export class FakeSession implements Session {
   #acknowledged(lane: Lane, bytes: number): void {
     const state = this.#lane(lane);
     state.pendingBytes -= bytes;
-    state.acknowledgedBytes += bytes;
     if (this.live && state.refused && state.pendingBytes * 2 <= this.#network.laneBytes) {
       state.refused = false;
       for (const service of this.owner.services.values()) service.writable?.(this, lane);
