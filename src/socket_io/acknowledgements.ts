@@ -21,15 +21,16 @@ export class Acknowledgements {
     this.#send = send;
   }
 
-  add(value: unknown): void {
+  /** If this call starts the sending, returns a promise that resolves when nothing is left to send. */
+  add(value: unknown): Promise<void> | undefined {
     try {
       this.#waiting.push(encodeValue(value));
     } catch {
       // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as
       // missing.
-      return;
+      return undefined;
     }
-    if (!this.#isSending) void this.#sendAll();
+    return this.#isSending ? undefined : this.#sendAll();
   }
 
   async #sendAll(): Promise<void> {

@@ -279,7 +279,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       for (const socket of this.nsp.sockets.values()) socket.acks.delete(packet.id);
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
-      acknowledgements.add(value);
+      const sending = acknowledgements.add(value);
+      if (sending !== undefined) this.#servers.track(sending);
       if (--missing === 0) end();
     });
     if (missing === 0) end();

@@ -77,7 +77,7 @@ export class LocalServers<Message> {
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
-  /** One promise for each batch in flight. It resolves when every node has answered or failed. */
+  /** The events and acknowledgements in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<void>>();
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
@@ -146,6 +146,12 @@ export class LocalServers<Message> {
     });
   }
 
+  /** Makes a shutdown wait for `delivery` if the last server closes first. `delivery` must not reject. */
+  track(delivery: Promise<void>): void {
+    this.#deliveries.add(delivery);
+    void delivery.then(() => this.#deliveries.delete(delivery));
+  }
+
   #flushLater(): void {
     if (this.#requestsInFlight < BUSY_REQUESTS) queueMicrotask(() => this.#flush());
     else this.#cluster.serving.clock.timer(BUSY_BATCH_MS, () => this.#flush());
@@ -157,10 +163,9 @@ export class LocalServers<Message> {
     this.#batchBytes = 0;
     if (batch.length === 0) return;
     const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
-      this.#deliveries.delete(delivery);
       this.#logFailures("events of Socket.IO for other servers were lost", replies);
     });
-    this.#deliveries.add(delivery);
+    this.track(delivery);
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {

@@ -511,6 +511,31 @@ describe("nodes", () => {
     expect(heard).toBe(60);
   });
 
+  test("after io.close(), shutdown() waits until the acknowledgements of its clients have been passed on", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const clients = Array.from({ length: 8 }, () => connectTo(b.url));
+    let acknowledged = 0;
+    b.io.on("connection", (socket) => {
+      void socket.join("asked");
+      socket.on("acknowledged", () => void acknowledged++);
+    });
+    for (const client of clients) {
+      client.on("report", (callback: (value: string) => void) => {
+        callback("x".repeat(600_000));
+        client.emit("acknowledged");
+      });
+    }
+    await until("the clients are connected", () => clients.every(({ connected }) => connected));
+    // The acknowledgements need several batches. Each batch waits until node a has confirmed the previous one.
+    servers.hub.setFaults({ latencyMs: 100 }, "a", "b");
+    const answers = a.io.to("asked").timeout(10_000).emitWithAck("report");
+    await until("node b has all acknowledgements", () => acknowledged === clients.length);
+    void b.io.close();
+    await b.cluster.shutdown();
+    expect(await answers).toHaveLength(clients.length);
+  });
+
   test("an event is delivered even if the sending node has just started and shuts down right afterwards", async () => {
     await using servers = await three();
     const heard: unknown[] = [];
