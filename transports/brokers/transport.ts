@@ -129,6 +129,8 @@ export class BrokerTransport implements ClusterTransport {
   };
   readonly #answerLimit = new RateLimitByKey(ANSWERED_PER_SECOND_MAX, ANSWERS_EACH_MAX);
   readonly #decryptionLimit = new RateLimitByKey(1, DECRYPTIONS_PER_SECOND_MAX);
+  /** By sender: resolves when the sender's latest introduction has been decrypted and handled. */
+  readonly #introducing = new Map<string, Promise<void>>();
   /**
    * The last broadcast packet and its encrypted form. If the link layer broadcasts the same packet again, the
    * encrypted form is reused.
@@ -318,17 +320,28 @@ export class BrokerTransport implements ClusterTransport {
         return;
       case KIND.packet:
         if (!this.#isOwn(channel)) return this.#drop("malformed");
-        return this.#onPacket(identity, sender, message);
-      case KIND.introduction:
-        return void this.#onIntroduction(identity, sender, new Uint8Array(message));
+        return this.#onPacket(identity, sender, new Uint8Array(message.subarray(HEADER_BYTES)));
+      case KIND.introduction: {
+        if (!this.#decryptionLimit.allows("", this.#context.clock.now())) return this.#drop("flood");
+        const handled = this.#onIntroduction(identity, sender, new Uint8Array(message)).then(() => {
+          if (this.#introducing.get(sender) === handled) this.#introducing.delete(sender);
+        });
+        return void this.#introducing.set(sender, handled);
+      }
       default:
         return this.#drop("malformed");
     }
   }
 
-  #onPacket(identity: Identity, sender: string, message: Uint8Array): void {
+  #onPacket(identity: Identity, sender: string, packet: Bytes, mayWait = true): void {
     const from = this.#peers.nodeAt(sender);
-    if (from !== undefined) return this.#sink?.packet(from, new Uint8Array(message.subarray(HEADER_BYTES)));
+    if (from !== undefined) return this.#sink?.packet(from, packet);
+    // A packet must not overtake its sender's introduction. It waits only once, so that forged introductions
+    // cannot make packets pile up.
+    const introduced = mayWait ? this.#introducing.get(sender) : undefined;
+    if (introduced !== undefined) {
+      return void introduced.then(() => this.#onPacket(identity, sender, packet, false));
+    }
     if (this.#isOwn(sender)) return this.#drop("own-id");
     this.#drop("unknown-sender");
     if (this.#answerLimit.allows(sender, this.#context.clock.now())) {
@@ -337,7 +350,6 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   async #onIntroduction(identity: Identity, sender: string, message: Bytes): Promise<void> {
-    if (!this.#decryptionLimit.allows("", this.#context.clock.now())) return this.#drop("flood");
     const introduction = await this.#decrypted(message);
     if (this.#sink === undefined) return;
     if (introduction === undefined) return this.#drop("forged");

@@ -78,6 +78,15 @@ export class FakeBroker {
     return hearing.length;
   }
 
+  /** Delivers messages in one turn of the event loop, as when they arrive in one TCP segment. */
+  deliverTogether(messages: readonly Published[]): void {
+    for (const { channel, message } of messages) {
+      for (const { channels, events } of this.#subscribers) {
+        if (channels.includes(channel)) events.message(channel, message);
+      }
+    }
+  }
+
   async #open(
     channels: readonly string[],
     events: BrokerEvents,

@@ -274,6 +274,23 @@ describe("BrokerTransport", () => {
     expect(again.transport.counters()["unknown-sender"]).toBe(1);
   });
 
+  test("a broker transport delivers packets that arrive while it decrypts their sender's introduction", async () => {
+    const { clock, broker, a } = await two();
+    // The restarted node b does not know node a, because the muted broker drops the discovery messages.
+    const again = new Station({ broker, clock }, "b");
+    broker.mute = true;
+    await again.transport.start(again);
+    await clock.advance(5);
+    const before = broker.published.length;
+    a.transport.broadcast(utf8("one"));
+    await clock.advance(0);
+    for (const text of ["two", "three"]) a.transport.send("b", utf8(text));
+    await clock.advance(0);
+    broker.deliverTogether(broker.published.slice(before));
+    await clock.advance(0);
+    expect(again.lines).toEqual(["seen a", "a: one", "a: two", "a: three"]);
+  });
+
   test("a broker transport ignores another process with the same nodeId, and logs the conflict only once", async () => {
     const { clock, broker, a } = await two();
     const rival = new Station({ broker, clock }, "a");
