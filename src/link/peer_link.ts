@@ -186,11 +186,11 @@ export class PeerLink implements HandshakeLink, SessionLink {
   }
 
   /**
-   * Tells a peer with an unfinished first handshake that this node stops. Otherwise the peer would wait for
-   * this node until a timeout. Must be called before `stop()`.
+   * Tells a peer without a session that this node stops. The peer may have just started or restarted, and
+   * would otherwise wait for this node until a timeout. Must be called before `stop()`.
    */
   async sayGoodbye(): Promise<void> {
-    if (!this.isAwaited) return;
+    if (!this.hinted || this.#session !== undefined) return;
     const { paths } = this;
     const { nodeId, incarnation, random } = this.#node;
     const core = encodeCore({ kind: "goodbye", from: nodeId, to: this.nodeId, incarnation });

@@ -123,6 +123,25 @@ describe("links", () => {
     await sim.stop();
   });
 
+  test.each([
+    ["after their handshake", 200],
+    ["during their handshake", 5],
+  ])("a node says goodbye to a restarted peer whose earlier run stopped %s", async (_, runsMs) => {
+    const sim = new SimLinks(6, { faults: { latencyMs: 10 } });
+    const [leaving, earlier, restarted] = [sim.node("b"), sim.node("a"), sim.node("a")];
+    await sim.start(leaving, earlier);
+    await sim.clock.advance(runsMs);
+    await sim.settle(earlier.links.stop());
+    await sim.clock.advance(50);
+    await sim.start(restarted);
+    await sim.clock.advance(15);
+    expect(restarted.links.isDiscovering).toBe(true);
+    await sim.settle(leaving.links.stop());
+    await sim.clock.advance(50);
+    expect(restarted.links.isDiscovering).toBe(false);
+    await sim.stop();
+  });
+
   test("stopping a node's links while they probe a peer leaves no timer running", async () => {
     const sim = new SimLinks(3);
     const [a, b] = [sim.node("a"), sim.node("b")];
