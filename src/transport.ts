@@ -110,6 +110,11 @@ export interface ClusterTransport extends AsyncDisposable {
    * peer is tried again until `stop()`.
    */
   start(sink: TransportSink): Promise<void>;
+  /**
+   * Called shortly before `stop()`, while the links send their last packets. From now on, the transport should
+   * not make this node known to further nodes, because they would wait for its handshake in vain.
+   */
+  prepareStop?(): void;
   /** Resolves when all sockets, timers and listeners are closed. May be called repeatedly. */
   stop(): Promise<void>;
   /**

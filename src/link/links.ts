@@ -170,6 +170,7 @@ export class ClusterLinks implements Links {
     this.#state = "stopped";
     this.#ticker?.cancel();
     this.#announcer?.cancel();
+    this.#node.transport.prepareStop?.();
     const spaces = [...this.#node.spaces.values()];
     const goodbyes = [...this.#peers.values()].map((peer) => peer.sayGoodbye());
     for (const peer of this.#peers.values()) peer.stop();

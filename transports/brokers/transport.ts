@@ -144,6 +144,7 @@ export class BrokerTransport implements ClusterTransport {
   #carrying: PersistentConnection | undefined;
   /** The connection for the discovery channel. With a single broker, the same object as `#carrying`. */
   #discovering: PersistentConnection | undefined;
+  /** Undefined before the start, and once this node is about to stop. It then introduces itself to nobody. */
   #sink: TransportSink | undefined;
   #state: "new" | "running" | "stopped" = "new";
   #ownIdLogged = false;
@@ -202,6 +203,10 @@ export class BrokerTransport implements ClusterTransport {
     for (const connection of this.#connections) connection.start();
   }
 
+  prepareStop(): void {
+    this.#sink = undefined;
+  }
+
   async stop(): Promise<void> {
     this.#state = "stopped";
     this.#sink = undefined;
@@ -226,7 +231,7 @@ export class BrokerTransport implements ClusterTransport {
       this.#lastBroadcast = { packet, message };
     }
     void this.#lastBroadcast.message.then((message) => {
-      if (this.#runs) this.#discovering?.publish(identity.discoveryChannel, message);
+      if (this.#sink !== undefined) this.#discovering?.publish(identity.discoveryChannel, message);
     });
   }
 
@@ -301,6 +306,7 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   #introduceSelf({ discoveryChannel, question, answer }: Identity): void {
+    if (this.#sink === undefined) return;
     // Waits until all brokers are connected. Otherwise, this node could miss the peers' answers.
     if (![...this.#connections].every(({ isOpen }) => isOpen)) return;
     // Asks the other nodes to introduce themselves only if this node knows none of them. After a reconnect,
@@ -334,8 +340,9 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   #onPacket(identity: Identity, sender: string, packet: Bytes, mayWait = true): void {
+    if (this.#sink === undefined) return;
     const from = this.#peers.nodeAt(sender);
-    if (from !== undefined) return this.#sink?.packet(from, packet);
+    if (from !== undefined) return this.#sink.packet(from, packet);
     // A packet must not overtake its sender's introduction. It waits only once, so that forged introductions
     // cannot make packets pile up.
     const introduced = mayWait ? this.#introducing.get(sender) : undefined;

@@ -6,6 +6,7 @@ import { describe, expect, test } from "bun:test";
 import { type Bytes, utf8 } from "../../../src/lib/bytes.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
+import { ClusterLinks } from "../../../src/link/links.ts";
 import type { TransportSink } from "../../../src/transport.ts";
 import { BrokerPeers } from "../../../transports/brokers/peers.ts";
 import { BrokerTransport } from "../../../transports/brokers/transport.ts";
@@ -289,6 +290,29 @@ describe("BrokerTransport", () => {
     broker.deliverTogether(broker.published.slice(before));
     await clock.advance(0);
     expect(again.lines).toEqual(["seen a", "a: one", "a: two", "a: three"]);
+  });
+
+  test("a node does not answer a discovery request that it is still decrypting when its links begin to stop", async () => {
+    const clock = newClock();
+    const broker = new FakeBroker(clock);
+    const context = { nodeId: "leaving", clock, random: seededRandom(seed++), logger: silentLogger };
+    const options = { clusterName: "one", secret: "only the nodes know" };
+    const transport = new BrokerTransport(broker.brokers(), { ...options, dev: false }, context);
+    const links = new ClusterLinks(transport, options, context);
+    void links.start();
+    const a = new Station({ broker, clock }, "a", options);
+    void a.transport.start(a);
+    await clock.advance(100);
+    broker.mute = true;
+    const before = broker.published.length;
+    const late = new Station({ broker, clock }, "late", options);
+    await late.transport.start(late);
+    await clock.advance(5);
+    broker.mute = false;
+    broker.deliverTogether(broker.published.slice(before));
+    void links.stop();
+    await clock.advance(100);
+    expect([late.has("seen a"), late.has("seen leaving")]).toEqual([true, false]);
   });
 
   test("a broker transport ignores another process with the same nodeId, and logs the conflict only once", async () => {
