@@ -332,8 +332,8 @@ export class Channels {
   }
 
   /**
-   * Removes a connection from a channel, and withdraws its right to publish there. Returns false if the connection
-   * was not subscribed.
+   * Removes a connection from a channel, and tells its sink (see `ConnectionSink.removedFrom`). Returns false if
+   * the connection was not subscribed.
    */
   #expel(outbox: Outbox, name: string, by: RemovedBy): boolean {
     const wasSubscribed = this.#leave(channelAudience(name), outbox, true);

@@ -12,8 +12,8 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    */
   terminate?(): void;
   /**
-   * Called when the connection has been removed from a channel. Must revoke the client's right to
-   * publish in that channel. Returns true if the client had requested the subscription.
+   * Called when the connection has been removed from a channel. If the application has removed it, must revoke
+   * the client's rights in that channel. Returns true if the client had requested the subscription.
    */
   removedFrom?(channel: string, by: RemovedBy): boolean;
   /**

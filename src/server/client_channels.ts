@@ -1,6 +1,6 @@
 import { checkChannelName } from "../channel/contract.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
+import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
@@ -235,8 +235,9 @@ export class ClientChannels {
   }
 
   /** See `ConnectionSink.removedFrom`. */
-  removedFrom(channel: string): boolean {
-    this.#rights.revoke(channel);
+  removedFrom(channel: string, by: RemovedBy): boolean {
+    // After a renewal, all remaining rights come from the new credentials, so the client keeps them.
+    if (by === "application") this.#rights.revoke(channel);
     return this.#subscribed.delete(channel);
   }
 

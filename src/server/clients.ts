@@ -453,7 +453,7 @@ class Client implements ConnectionSink {
 
   removedFrom(channel: string, by: RemovedBy): boolean {
     if (by === "application") this.expiry?.removedFrom(channel);
-    return this.#ownChannels?.removedFrom(channel) === true;
+    return this.#ownChannels?.removedFrom(channel, by) === true;
   }
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */

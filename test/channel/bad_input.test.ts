@@ -119,7 +119,7 @@ describe("a client", () => {
     for (const channel of ["one", ["one"], "two"]) {
       await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
     }
-    const remembered = ["one", "two"].filter((name) => channels.removedFrom(name));
+    const remembered = ["one", "two"].filter((name) => channels.removedFrom(name, "application"));
     expect(remembered).toEqual(["one"]);
     await sim.stop();
   });

@@ -155,7 +155,7 @@ describe("a client", () => {
     );
     const first = it.channels.subscribe("room:1", true);
     await it.sim.clock.advance(1);
-    it.channels.removedFrom("room:1");
+    it.channels.removedFrom("room:1", "application");
     const second = codeOf(it.channels.subscribe("room:1"));
     maySee.resolve(true);
     await it.sim.settle(first);
@@ -263,8 +263,8 @@ describe("new credentials", () => {
   test("a renewal subscribes the client to a new channel even if authenticate reuses its `channels` object", async () => {
     const channels = { removed: {} };
     await using it = await world(() => false, { channels });
-    it.channels.removedFrom("removed");
-    it.channels.removedFrom("new");
+    it.channels.removedFrom("removed", "application");
+    it.channels.removedFrom("new", "application");
     await it.sim.settle(it.channels.renewed({ channels: Object.assign(channels, { new: {} }) }));
     expect([await it.members("new"), await it.members("removed")]).toEqual([["alice"], []]);
   });
@@ -423,7 +423,7 @@ describe("new credentials", () => {
     for (let microtasks = 0; microtasks < 20; microtasks++) {
       const granting = { channels: { news: {} } };
       await using it = await world(() => false, granting);
-      Object.assign(it.sink, { removedFrom: (name: string) => it.channels.removedFrom(name) });
+      Object.assign(it.sink, { removedFrom: it.channels.removedFrom.bind(it.channels) });
       await it.sim.settle(it.channels.subscribe("news"));
       const refused = it.channels.renewed({});
       for (let passed = 0; passed < microtasks; passed++) await Promise.resolve();
@@ -438,7 +438,7 @@ describe("new credentials", () => {
       await sleep(it.node.clock, action === "subscribe" ? 300 : 200);
       return action === "subscribe" || mayWatch;
     });
-    Object.assign(it.sink, { removedFrom: (name: string) => it.channels.removedFrom(name) });
+    Object.assign(it.sink, { removedFrom: it.channels.removedFrom.bind(it.channels) });
     await it.sim.settle(it.channels.subscribe("room:1", true));
     mayWatch = false;
     // Each renewal arrives while `authorize` decides on `presence` for the previous one.
@@ -447,6 +447,19 @@ describe("new credentials", () => {
       await it.sim.clock.advance(400);
     }
     expect(await it.members("room:1")).toEqual([]);
+  });
+
+  test("a client that loses the right to presence may still subscribe to a channel that its identity lists", async () => {
+    let mayWatch = true;
+    const identity = { channels: { "room:1": {} } };
+    await using it = await world(({ action }) => action === "presence" && mayWatch, identity);
+    Object.assign(it.sink, { removedFrom: it.channels.removedFrom.bind(it.channels) });
+    await it.sim.settle(it.channels.subscribe("room:1", true));
+    mayWatch = false;
+    await it.sim.settle(it.channels.renewed(identity));
+    expect(await it.members("room:1")).toEqual([]);
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    expect(await it.members("room:1")).toEqual(["alice"]);
   });
 
   test("a refused subscribe request does not undo a channel that newer credentials grant in the same turn", async () => {
@@ -519,7 +532,7 @@ describe("new credentials", () => {
     await it.sim.settle(it.channels.subscribe("news"));
     void it.channels.renewed({});
     for (let removal = 0; removal < 10; removal++) {
-      it.channels.removedFrom("other");
+      it.channels.removedFrom("other", "application");
       await it.sim.clock.advance(4);
     }
     expect(await it.members("news")).toEqual([]);
