@@ -129,6 +129,8 @@ export class BrokerTransport implements ClusterTransport {
   };
   readonly #answerLimit = new RateLimitByKey(ANSWERED_PER_SECOND_MAX, ANSWERS_EACH_MAX);
   readonly #decryptionLimit = new RateLimitByKey(1, DECRYPTIONS_PER_SECOND_MAX);
+  /** By sender: resolves when the sender's latest introduction has been decrypted and handled. */
+  readonly #introducing = new Map<string, Promise<void>>();
   /**
    * The last broadcast packet and its encrypted form. If the link layer broadcasts the same packet again, the
    * encrypted form is reused.
@@ -142,6 +144,7 @@ export class BrokerTransport implements ClusterTransport {
   #carrying: PersistentConnection | undefined;
   /** The connection for the discovery channel. With a single broker, the same object as `#carrying`. */
   #discovering: PersistentConnection | undefined;
+  /** Undefined before the start, and once this node is about to stop. It then introduces itself to nobody. */
   #sink: TransportSink | undefined;
   #state: "new" | "running" | "stopped" = "new";
   #ownIdLogged = false;
@@ -200,6 +203,10 @@ export class BrokerTransport implements ClusterTransport {
     for (const connection of this.#connections) connection.start();
   }
 
+  prepareStop(): void {
+    this.#sink = undefined;
+  }
+
   async stop(): Promise<void> {
     this.#state = "stopped";
     this.#sink = undefined;
@@ -224,7 +231,7 @@ export class BrokerTransport implements ClusterTransport {
       this.#lastBroadcast = { packet, message };
     }
     void this.#lastBroadcast.message.then((message) => {
-      if (this.#runs) this.#discovering?.publish(identity.discoveryChannel, message);
+      if (this.#sink !== undefined) this.#discovering?.publish(identity.discoveryChannel, message);
     });
   }
 
@@ -299,6 +306,7 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   #introduceSelf({ discoveryChannel, question, answer }: Identity): void {
+    if (this.#sink === undefined) return;
     // Waits until all brokers are connected. Otherwise, this node could miss the peers' answers.
     if (![...this.#connections].every(({ isOpen }) => isOpen)) return;
     // Asks the other nodes to introduce themselves only if this node knows none of them. After a reconnect,
@@ -318,17 +326,29 @@ export class BrokerTransport implements ClusterTransport {
         return;
       case KIND.packet:
         if (!this.#isOwn(channel)) return this.#drop("malformed");
-        return this.#onPacket(identity, sender, message);
-      case KIND.introduction:
-        return void this.#onIntroduction(identity, sender, new Uint8Array(message));
+        return this.#onPacket(identity, sender, new Uint8Array(message.subarray(HEADER_BYTES)));
+      case KIND.introduction: {
+        if (!this.#decryptionLimit.allows("", this.#context.clock.now())) return this.#drop("flood");
+        const handled = this.#onIntroduction(identity, sender, new Uint8Array(message)).then(() => {
+          if (this.#introducing.get(sender) === handled) this.#introducing.delete(sender);
+        });
+        return void this.#introducing.set(sender, handled);
+      }
       default:
         return this.#drop("malformed");
     }
   }
 
-  #onPacket(identity: Identity, sender: string, message: Uint8Array): void {
+  #onPacket(identity: Identity, sender: string, packet: Bytes, mayWait = true): void {
+    if (this.#sink === undefined) return;
     const from = this.#peers.nodeAt(sender);
-    if (from !== undefined) return this.#sink?.packet(from, new Uint8Array(message.subarray(HEADER_BYTES)));
+    if (from !== undefined) return this.#sink.packet(from, packet);
+    // A packet must not overtake its sender's introduction. It waits only once, so that forged introductions
+    // cannot make packets pile up.
+    const introduced = mayWait ? this.#introducing.get(sender) : undefined;
+    if (introduced !== undefined) {
+      return void introduced.then(() => this.#onPacket(identity, sender, packet, false));
+    }
     if (this.#isOwn(sender)) return this.#drop("own-id");
     this.#drop("unknown-sender");
     if (this.#answerLimit.allows(sender, this.#context.clock.now())) {
@@ -337,7 +357,6 @@ export class BrokerTransport implements ClusterTransport {
   }
 
   async #onIntroduction(identity: Identity, sender: string, message: Bytes): Promise<void> {
-    if (!this.#decryptionLimit.allows("", this.#context.clock.now())) return this.#drop("flood");
     const introduction = await this.#decrypted(message);
     if (this.#sink === undefined) return;
     if (introduction === undefined) return this.#drop("forged");

@@ -6,6 +6,7 @@ import { describe, expect, test } from "bun:test";
 import { type Bytes, utf8 } from "../../../src/lib/bytes.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
+import { ClusterLinks } from "../../../src/link/links.ts";
 import type { TransportSink } from "../../../src/transport.ts";
 import { BrokerPeers } from "../../../transports/brokers/peers.ts";
 import { BrokerTransport } from "../../../transports/brokers/transport.ts";
@@ -272,6 +273,46 @@ describe("BrokerTransport", () => {
     await clock.advance(10);
     expect(again.has("a: it is me")).toBe(true);
     expect(again.transport.counters()["unknown-sender"]).toBe(1);
+  });
+
+  test("a broker transport delivers packets that arrive while it decrypts their sender's introduction", async () => {
+    const { clock, broker, a } = await two();
+    // The restarted node b does not know node a, because the muted broker drops the discovery messages.
+    const again = new Station({ broker, clock }, "b");
+    broker.mute = true;
+    await again.transport.start(again);
+    await clock.advance(5);
+    const before = broker.published.length;
+    a.transport.broadcast(utf8("one"));
+    await clock.advance(0);
+    for (const text of ["two", "three"]) a.transport.send("b", utf8(text));
+    await clock.advance(0);
+    broker.deliverTogether(broker.published.slice(before));
+    await clock.advance(0);
+    expect(again.lines).toEqual(["seen a", "a: one", "a: two", "a: three"]);
+  });
+
+  test("a node does not answer a discovery request that it is still decrypting when its links begin to stop", async () => {
+    const clock = newClock();
+    const broker = new FakeBroker(clock);
+    const context = { nodeId: "leaving", clock, random: seededRandom(seed++), logger: silentLogger };
+    const options = { clusterName: "one", secret: "only the nodes know" };
+    const transport = new BrokerTransport(broker.brokers(), { ...options, dev: false }, context);
+    const links = new ClusterLinks(transport, options, context);
+    void links.start();
+    const a = new Station({ broker, clock }, "a", options);
+    void a.transport.start(a);
+    await clock.advance(100);
+    broker.mute = true;
+    const before = broker.published.length;
+    const late = new Station({ broker, clock }, "late", options);
+    await late.transport.start(late);
+    await clock.advance(5);
+    broker.mute = false;
+    broker.deliverTogether(broker.published.slice(before));
+    void links.stop();
+    await clock.advance(100);
+    expect([late.has("seen a"), late.has("seen leaving")]).toEqual([true, false]);
   });
 
   test("a broker transport ignores another process with the same nodeId, and logs the conflict only once", async () => {
