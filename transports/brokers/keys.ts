@@ -19,9 +19,10 @@ export const ADDRESS_BYTES = 16;
 export const HEADER_BYTES: number = 1 + ADDRESS_BYTES;
 export const INSTANCE_BYTES = 8;
 const NONCE_BYTES = 12;
-/** The flag bits of an encoded `Introduction`: whether it asks for a reply, and whether it has a packet. */
+/** The flag bits of an encoded `Introduction`. */
 const ASKS = 1;
 const HAS_PACKET = 2;
+const HAS_DISCOVERED = 4;
 
 /** The data with which a node introduces itself to others. */
 export interface Introduction {
@@ -30,6 +31,8 @@ export interface Introduction {
   readonly instance: Bytes;
   /** Whether each receiver should reply with its own introduction. */
   readonly asks: boolean;
+  /** True in the answers of a node that has finished its own discovery. */
+  readonly hasDiscovered: boolean;
   /** An optional link-layer packet that travels in the same broker message. */
   readonly packet?: Bytes | undefined;
 }
@@ -67,10 +70,11 @@ export class BrokerKeys {
 
   /** Encrypts a node's `Introduction` with AES-GCM. Returns the message to publish. */
   async encryptIntroduction(sender: Bytes, introduction: Introduction, random: Random): Promise<Bytes> {
-    const { nodeId, instance, asks, packet } = introduction;
+    const { nodeId, instance, asks, hasDiscovered, packet } = introduction;
     const header = headerOf(KIND.introduction, sender);
     const id = utf8(nodeId);
-    const flags = (asks ? ASKS : 0) | (packet === undefined ? 0 : HAS_PACKET);
+    const flags = (asks ? ASKS : 0) | (hasDiscovered ? HAS_DISCOVERED : 0) |
+      (packet === undefined ? 0 : HAS_PACKET);
     const plain = concatBytes(
       Uint8Array.of(flags, id.byteLength),
       instance,
@@ -106,6 +110,7 @@ export class BrokerKeys {
         nodeId,
         instance: plain.slice(2, idAt),
         asks: (flags & ASKS) !== 0,
+        hasDiscovered: (flags & HAS_DISCOVERED) !== 0,
         packet: (flags & HAS_PACKET) === 0 ? undefined : plain.slice(idAt + idBytes),
       };
     } catch {

@@ -48,7 +48,7 @@ const DISCOVERY_MS_MAX = 500;
 /**
  * The margin for late answers during discovery. If the first peer answers after t ms, this node waits at most
  * another t + `DISCOVERY_MS_MORE` ms for the other peers. That is enough because all peers answer at about
- * the same time.
+ * the same time. A peer that is still discovering does not count, because it cannot name the busy nodes.
  */
 const DISCOVERY_MS_MORE = 20;
 
@@ -100,10 +100,11 @@ interface Identity {
   readonly packetHeader: Bytes;
   /**
    * The encrypted messages with which this node introduces itself to other nodes. Only `question` asks them
-   * to introduce themselves in return.
+   * to introduce themselves in return. `finalAnswer` replies to a question once discovery has ended.
    */
   readonly question: Bytes;
   readonly answer: Bytes;
+  readonly finalAnswer: Bytes;
 }
 
 export class BrokerTransport implements ClusterTransport {
@@ -227,7 +228,7 @@ export class BrokerTransport implements ClusterTransport {
     const identity = this.#identity;
     if (identity === undefined || !this.#runs) return;
     if (this.#lastBroadcast === undefined || !equalBytes(this.#lastBroadcast.packet, packet)) {
-      const message = this.#introduction(identity.keys, identity.address, false, packet);
+      const message = this.#introduction(identity.keys, identity.address, { packet });
       this.#lastBroadcast = { packet, message };
     }
     void this.#lastBroadcast.message.then((message) => {
@@ -295,14 +296,16 @@ export class BrokerTransport implements ClusterTransport {
       ownChannel: channelOf(address),
       discoveryChannel: await keys.discoveryChannel(),
       packetHeader: headerOf(KIND.packet, address),
-      question: await this.#introduction(keys, address, true),
-      answer: await this.#introduction(keys, address, false),
+      question: await this.#introduction(keys, address, { asks: true }),
+      answer: await this.#introduction(keys, address, {}),
+      finalAnswer: await this.#introduction(keys, address, { hasDiscovered: true }),
     };
   }
 
-  #introduction(keys: BrokerKeys, address: Bytes, asks: boolean, packet?: Bytes): Promise<Bytes> {
+  #introduction(keys: BrokerKeys, address: Bytes, fields: Partial<Introduction>): Promise<Bytes> {
     const { nodeId, random } = this.#context;
-    return keys.encryptIntroduction(address, { nodeId, instance: this.#instance, asks, packet }, random);
+    const plain = { nodeId, instance: this.#instance, asks: false, hasDiscovered: false };
+    return keys.encryptIntroduction(address, { ...plain, ...fields }, random);
   }
 
   #introduceSelf({ discoveryChannel, question, answer }: Identity): void {
@@ -361,15 +364,15 @@ export class BrokerTransport implements ClusterTransport {
     if (this.#sink === undefined) return;
     if (introduction === undefined) return this.#drop("forged");
     if (this.#isOwn(sender)) return this.#onOwnIntroduction(introduction);
-    const { nodeId, asks, packet } = introduction;
-    if (this.#peers.size === 0 && this.#introducedAt !== undefined) {
+    const { nodeId, asks, hasDiscovered, packet } = introduction;
+    if (hasDiscovered && this.#introducedAt !== undefined) {
       const now = this.#context.clock.now();
       this.#discoveredAt = Math.min(this.#discoveredAt, 2 * now - this.#introducedAt + DISCOVERY_MS_MORE);
     }
     this.#peers.introduce(nodeId, sender);
     this.#sink.peerSeen(nodeId);
     if (asks && this.#answerLimit.allows(sender, this.#context.clock.now())) {
-      this.#carrying?.publish(sender, identity.answer);
+      this.#carrying?.publish(sender, this.isDiscovering ? identity.answer : identity.finalAnswer);
     }
     if (packet !== undefined) this.#sink.packet(nodeId, packet);
   }

@@ -100,7 +100,8 @@ describe("BrokerTransport", () => {
   });
 
   test("discovery over a broker ends after half a second if no node answers", async () => {
-    const { clock, broker } = await two();
+    const { clock, broker, a, b } = await two();
+    await clock.runUntil(() => !a.transport.isDiscovering && !b.transport.isDiscovering, 1_000);
     for (const [world, ms] of [[broker, 100], [new FakeBroker(clock), 500]] as const) {
       const late = new Station({ broker: world, clock }, "late");
       void late.transport.start(late);
@@ -110,6 +111,12 @@ describe("BrokerTransport", () => {
       expect(clock.now() - startedAt).toBeLessThan(ms + 100);
       expect(clock.now() - startedAt).toBeGreaterThan(ms - 100);
     }
+  });
+
+  test("nodes that start together do not end each other's discovery, because a running node may answer later", async () => {
+    const { clock, a, b } = await two();
+    expect([a.transport.isDiscovering, b.transport.isDiscovering]).toEqual([true, true]);
+    await clock.runUntil(() => !a.transport.isDiscovering && !b.transport.isDiscovering, 500);
   });
 
   test.each([
