@@ -283,6 +283,8 @@ class Client implements ConnectionSink {
   #identity: Identity;
   /** Handles the client's channel operations. Created on first use, to save memory. */
   #ownChannels: ClientChannels | undefined;
+  /** Resolves when the socket has closed. Created on first use, to save memory. */
+  #end: PromiseWithResolvers<void> | undefined;
 
   constructor(
     cluster: ServedCluster,
@@ -320,6 +322,10 @@ class Client implements ConnectionSink {
 
   close(code: number, reason: string): void {
     this.#socket.close(code, reason);
+    // If the process ended now, the client would lose its last messages and the close code. A leaving node
+    // waits for SDK clients before it closes their sockets, so it need not wait for them again.
+    if (this.envelope !== undefined) return;
+    this.#cluster.serving.handling((this.#end ??= Promise.withResolvers()).promise);
   }
 
   terminate(): void {
@@ -467,6 +473,7 @@ class Client implements ConnectionSink {
     if (code === CLOSE.tooLarge) this.#cluster.serving.countRejection("too-large");
     if (code === CLOSE.unfinished) this.#cluster.serving.countRejection("unfinished");
     if (code === ABNORMAL) this.#cluster.serving.countRejection("vanished");
+    (this.#end ??= Promise.withResolvers()).resolve();
     this.#ownChannels?.ended();
     this.#cluster.unregisterConnection(this.#connectionId, this);
   }

@@ -58,7 +58,7 @@ export interface Serving {
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
   /**
    * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is
-   * handled asynchronously. The Socket.IO adapter also calls it for outgoing events.
+   * handled asynchronously. Also called for sockets that are closing, and for outgoing events of Socket.IO.
    */
   handling(handled: Promise<unknown>): void;
   /** The channel operations performed on behalf of this node's clients. */

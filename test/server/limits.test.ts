@@ -269,6 +269,28 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
+  test("a shutdown waits until a client without the SDK has read its last messages", async () => {
+    const node = await serveNode({ nodeId: "a", dev: true, raft: false });
+    ends.push(() => node[Symbol.asyncDispose]());
+    const { cluster, listener } = node;
+    const client = await connect(listener);
+    client.pause();
+    // The kernel cannot buffer a message of this length.
+    expect(await cluster.broadcast(new Uint8Array(12_000_000))).toEqual({ connections: 1, unknown: 0 });
+    const events: string[] = [];
+    const drained = new Promise((resolve) => cluster.on("drain", resolve));
+    const stopped = cluster.shutdown().then(() => events.push("stopped"));
+    await drained;
+    // This request takes longer than the rest of a shutdown that does not wait.
+    await (await fetch(`${listener.url}/healthz`)).text();
+    events.push("reading");
+    client.resume();
+    await until("the client is closed", () => client.closeFrame() !== undefined);
+    client.destroy();
+    await stopped;
+    expect(events).toEqual(["reading", "stopped"]);
+  });
+
   test("the server applies backpressure to a client that sends messages faster than onMessage handles them", async () => {
     const { promise: released, resolve: release } = Promise.withResolvers<void>();
     let handled = 0;

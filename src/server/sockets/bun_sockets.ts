@@ -178,6 +178,8 @@ class BunSocket implements RawSocket {
   #heldBytes = 0;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
+  /** The close frame to send once the buffer is empty. */
+  #closeFrame: { readonly code: number; readonly reason: string } | undefined = undefined;
 
   constructor(ws: BunWebSocket) {
     this.#ws = ws;
@@ -212,9 +214,21 @@ class BunSocket implements RawSocket {
     });
   }
 
+  /**
+   * Waits until the buffer is empty, because Bun reports a socket as closed as soon as `close()` is called.
+   * The node could then neither wait for the buffered messages nor terminate a client that does not read them.
+   */
   close(code: number, reason: string): void {
     this.uncork();
-    this.#ws.close(code, reason);
+    this.#closeFrame = { code, reason };
+    this.resumeClose();
+  }
+
+  resumeClose(): void {
+    const frame = this.#closeFrame;
+    if (frame === undefined || this.#ws.getBufferedAmount() > 0) return;
+    this.#closeFrame = undefined;
+    this.#ws.close(frame.code, frame.reason);
   }
 
   terminate(): void {
