@@ -44,7 +44,10 @@ class FakeWebSocket implements BunWebSocket {
     this.readyState = 3;
   }
 
-  ping(): void {}
+  ping(): void {
+    this.writes.push(["ping"]);
+  }
+
   pause(): void {}
   resume(): void {}
 }
@@ -53,7 +56,7 @@ let webSocket: FakeWebSocket;
 let socket: Socket;
 let drains: number;
 
-beforeEach(() => {
+function openSocket(isNode: boolean): void {
   const { sockets } = simulatedSockets(new SimClock());
   drains = 0;
   const upgrader = {
@@ -70,9 +73,12 @@ beforeEach(() => {
     },
     messageBytesMax: 1_000,
     visit: undefined,
+    isNode,
   }, sockets);
   bunSockets().open(webSocket);
-});
+}
+
+beforeEach(() => openSocket(false));
 
 /** Resolves in the next turn of the event loop. */
 function nextTurn(): Promise<void> {
@@ -122,4 +128,14 @@ describe("the messages of one turn of the event loop", () => {
     await nextTurn();
     expect([webSocket.readyState, socket.send("4")]).toEqual([3, false]);
   });
+});
+
+test("a leaving node closes the socket of a peer only after the peer has read the last packet", () => {
+  openSocket(true);
+  socket.send("last packet");
+  socket.close(1001, "");
+  bunSockets().drain(webSocket);
+  expect(webSocket.writes).toEqual([["last packet"], ["ping"]]);
+  bunSockets().pong(webSocket, new Uint8Array(0));
+  expect(webSocket.writes.slice(2)).toEqual([[1001]]);
 });

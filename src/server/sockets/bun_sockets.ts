@@ -70,7 +70,7 @@ class Attached {
   /** The pending upgrade. Cleared once the socket opens, so that the request can be garbage-collected. */
   #wanted: WantedUpgrade | undefined;
   readonly #sockets: OpenSockets;
-  socket: ServerSocket | undefined;
+  raw: BunSocket | undefined;
 
   constructor(wanted: WantedUpgrade, sockets: OpenSockets) {
     this.#wanted = wanted;
@@ -79,14 +79,14 @@ class Attached {
 
   open(ws: BunWebSocket): void {
     if (this.#wanted === undefined) return;
-    this.socket = adopt(ws, this.#wanted, this.#sockets);
+    this.raw = new BunSocket(ws, this.#wanted, this.#sockets);
     this.#wanted = undefined;
-    this.socket.start();
+    this.raw.owner.start();
   }
 }
 
 /** The sockets that the application has upgraded and then given to the cluster. */
-const given = new WeakMap<BunWebSocket, ServerSocket>();
+const given = new WeakMap<BunWebSocket, BunSocket>();
 
 /**
  * Takes over a socket that the application has upgraded. The application must have passed the handlers of
@@ -95,18 +95,17 @@ const given = new WeakMap<BunWebSocket, ServerSocket>();
 export function openGiven(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets): void {
   // The client may have left while the application checked its identity. No close event would follow.
   if (ws.readyState !== WebSocket.OPEN) return sockets.abandon(wanted);
-  const socket = adopt(ws, wanted, sockets);
-  given.set(ws, socket);
-  socket.start();
+  const raw = new BunSocket(ws, wanted, sockets);
+  given.set(ws, raw);
+  raw.owner.start();
 }
 
-function adopt(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets): ServerSocket {
-  const raw = new BunSocket(ws);
-  return raw.owner = sockets.adopt(raw, wanted);
+function rawOf(ws: BunWebSocket): BunSocket | undefined {
+  return ws.data instanceof Attached ? ws.data.raw : given.get(ws);
 }
 
 function socketOf(ws: BunWebSocket): ServerSocket | undefined {
-  return ws.data instanceof Attached ? ws.data.socket : given.get(ws);
+  return rawOf(ws)?.owner;
 }
 
 /**
@@ -136,11 +135,11 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
       socket.received(typeof data === "string" ? data : ownBytes(data));
     },
     drain(ws) {
-      const socket = socketOf(ws);
-      return socket === undefined ? own?.drain?.(ws) : socket.drained();
+      const raw = rawOf(ws);
+      return raw === undefined ? own?.drain?.(ws) : raw.drained();
     },
     ping: (ws, data) => heard(ws) ? socketOf(ws)?.pinged() : own?.ping?.(ws, data),
-    pong: (ws, data) => heard(ws) ? undefined : own?.pong?.(ws, data),
+    pong: (ws, data) => heard(ws) ? rawOf(ws)?.ponged() : own?.pong?.(ws, data),
     close(ws, code, reason) {
       const socket = socketOf(ws);
       if (socket === undefined) return own?.close?.(ws, code, reason);
@@ -168,8 +167,9 @@ const corks = new Corks(queueMicrotask);
  * or more messages, the first message of the next turn is batched too.
  */
 class BunSocket implements RawSocket {
-  owner: ServerSocket | undefined = undefined;
+  readonly owner: ServerSocket;
   readonly #ws: BunWebSocket;
+  readonly #isNode: boolean;
   /**
    * The batch of messages to send at the end of this event loop turn. Undefined while the socket is not
    * batching. Batching starts with the second message in one turn.
@@ -178,11 +178,14 @@ class BunSocket implements RawSocket {
   #heldBytes = 0;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
-  /** The close frame to send once the buffer is empty. */
-  #closeFrame: { readonly code: number; readonly reason: string } | undefined = undefined;
+  /** The close frame that `close()` has postponed. */
+  #closeFrame: { readonly code: number; readonly reason: string; awaitsPong: boolean } | undefined =
+    undefined;
 
-  constructor(ws: BunWebSocket) {
+  constructor(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets) {
     this.#ws = ws;
+    this.#isNode = wanted.isNode === true;
+    this.owner = sockets.adopt(this, wanted);
   }
 
   get bufferedBytes(): number {
@@ -198,7 +201,7 @@ class BunSocket implements RawSocket {
       return true;
     }
     this.#held ??= [];
-    if (this.#held.push(data) === 1 && this.owner !== undefined) corks.add(this.owner);
+    if (this.#held.push(data) === 1) corks.add(this.owner);
     // Measuring a string's UTF-8 size is slow, so this uses the upper bound of three bytes per UTF-16 unit.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
     return true;
@@ -217,16 +220,30 @@ class BunSocket implements RawSocket {
   /**
    * Waits until the buffer is empty, because Bun reports a socket as closed as soon as `close()` is called.
    * The node could then neither wait for the buffered messages nor terminate a client that does not read them.
+   *
+   * A leaving node also waits until the peer has answered a ping, and so has read the last packet. If the
+   * process ended earlier, the peer's next write would fail, and the peer would discard that packet unread.
    */
   close(code: number, reason: string): void {
     this.uncork();
-    this.#closeFrame = { code, reason };
-    this.resumeClose();
+    this.#closeFrame = { code, reason, awaitsPong: this.#isNode && code === CLOSE.leaving };
+    if (this.#closeFrame.awaitsPong) this.#ws.ping();
+    this.#closeIfDue();
   }
 
-  resumeClose(): void {
+  drained(): void {
+    this.#closeIfDue();
+    this.owner.drained();
+  }
+
+  ponged(): void {
+    if (this.#closeFrame !== undefined) this.#closeFrame.awaitsPong = false;
+    this.#closeIfDue();
+  }
+
+  #closeIfDue(): void {
     const frame = this.#closeFrame;
-    if (frame === undefined || this.#ws.getBufferedAmount() > 0) return;
+    if (frame === undefined || frame.awaitsPong || this.#ws.getBufferedAmount() > 0) return;
     this.#closeFrame = undefined;
     this.#ws.close(frame.code, frame.reason);
   }

@@ -34,8 +34,6 @@ export interface RawSocket {
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /** Sends the messages that were held back for batching. */
   uncork?(): void;
-  /** Continues a `close()` that waits for an empty buffer. Called whenever the runtime has sent buffered bytes. */
-  resumeClose?(): void;
   /** Starts the closing handshake. `code` and `reason` must be valid on every runtime. */
   close(code: number, reason: string): void;
   terminate(): void;
@@ -229,7 +227,6 @@ export class ServerSocket implements Socket {
 
   /** Called when the runtime has sent bytes that were buffered. */
   drained(): void {
-    this.#raw.resumeClose?.();
     if (this.#state !== "open") return;
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
     // come too late, because the ping is queued behind the buffered data.
