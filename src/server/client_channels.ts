@@ -21,6 +21,11 @@ const REQUEST_CHARACTERS_MAX = 4_096;
  * thousands, and `messagesPerSecond` does not apply to them.
  */
 const UNPACED_URL_CHANNELS = 16;
+/**
+ * How many of a client's member-list requests may wait behind an earlier request for the same channel. Each
+ * takes about 2 KB, and a client can send them faster than the node answers, even without any rights.
+ */
+const WAITING_LISTINGS_MAX = 1_000;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -57,6 +62,7 @@ export class ClientChannels {
    * Per channel, a promise that resolves when the next member-list request may start. Created on first use.
    */
   #listings: Map<string, Promise<void>> | undefined;
+  #waitingListings = 0;
   /**
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
@@ -154,7 +160,12 @@ export class ClientChannels {
    */
   #membersInTurn(channel: string): Promise<string> {
     const listings = this.#listings ??= new Map<string, Promise<void>>();
-    const list = listings.get(channel)?.then(() => this.#members(channel)) ?? this.#members(channel);
+    const turn = listings.get(channel);
+    if (turn !== undefined && this.#waitingListings >= WAITING_LISTINGS_MAX) {
+      const why = `${WAITING_LISTINGS_MAX} requests for member lists are waiting; await them first`;
+      throw new FlotillaError("backpressure", `cannot ${VERBS.presence} ${shown(channel)}: ${why}`);
+    }
+    const list = turn === undefined ? this.#members(channel) : this.#membersAfter(turn, channel);
     const pause = async (): Promise<void> => {
       if (!this.#hasEnded) await sleep(this.#serving.clock, 0);
       if (listings.get(channel) === done) listings.delete(channel);
@@ -162,6 +173,13 @@ export class ClientChannels {
     const done = list.then(pause, pause);
     listings.set(channel, done);
     return list;
+  }
+
+  async #membersAfter(turn: Promise<void>, channel: string): Promise<string> {
+    this.#waitingListings++;
+    await turn;
+    this.#waitingListings--;
+    return await this.#members(channel);
   }
 
   async #members(channel: string): Promise<string> {

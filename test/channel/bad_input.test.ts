@@ -160,6 +160,21 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client without rights cannot make more than 1,000 members() calls wait on a node", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const channels = new ClientChannels(node.cluster.serving, () => false, "eve", node.connect("eve"), {});
+    const members = (): Promise<string> => codeOf(channels.answer(request(TOPIC.members, "room")));
+    for (let burst = 0; burst < 2; burst++) {
+      const codes = await sim.settle(Promise.all(Array.from({ length: 1_101 }, members)));
+      // The first call does not wait.
+      expect(codes.lastIndexOf("unauthorized")).toBe(1_000);
+      expect(codes.slice(1_001)).toEqual(Array(100).fill("backpressure"));
+      await sim.clock.advance(10);
+    }
+    await sim.stop();
+  });
+
   test.each(["on", "off"])(
     "if all clients of a room call members() at once, the node answers only a few per turn of the event loop (presence: %s)",
     async (presence) => {

@@ -428,6 +428,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a node answers only one of a client's members() calls per event loop turn",
   },
   {
+    harm: "clients without any rights fill a node's memory with requests for member lists",
+    file: "src/server/client_channels.ts",
+    guard: "this.#waitingListings >= WAITING_LISTINGS_MAX",
+    instead: "this.#waitingListings === -1",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a client without rights cannot make more than 1,000 members() calls wait on a node",
+  },
+  {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
     guard: "< LEAVES_MAX",
