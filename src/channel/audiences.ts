@@ -101,8 +101,8 @@ export class Audiences {
         if (reason === "timeout" || reason === "restarted") {
           const owner = this.#memberReplication.receiverOf(session)?.owner;
           if (owner !== undefined) this.#presence.nodeLost(owner, silentMs);
-          partitions.lost(session);
         }
+        if (reason !== "left") partitions.lost(session);
         this.#memberReplication.down(session);
       },
     });

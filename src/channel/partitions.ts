@@ -45,7 +45,7 @@ export class Partitions {
     return true;
   }
 
-  /** Must be called when a peer has timed out, or has restarted without announcing its shutdown. */
+  /** Must be called when a session has ended for any other reason than the peer's orderly shutdown. */
   lost({ nodeId, incarnation }: Session): void {
     this.#unreachable.set(nodeId, incarnation);
     const [oldest = ""] = this.#unreachable.keys();

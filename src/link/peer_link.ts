@@ -180,7 +180,10 @@ export class PeerLink implements HandshakeLink, SessionLink {
         return this.#initiator.onRefuse(message, core, proof);
       case "goodbye":
         this.#stoppedIncarnation = message.incarnation;
-        if (this.#session?.incarnation === message.incarnation) this.end("left");
+        if (this.#session?.incarnation === message.incarnation) {
+          // A goodbye means that the peer has no session. If it has sent frames, it has lost the session.
+          this.end(this.#session.received.some((next) => next > 0) ? "session-unknown" : "left");
+        }
         return Promise.resolve();
     }
   }

@@ -1432,6 +1432,23 @@ describe("a node that does not answer", () => {
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
   });
 
+  test("SDK clients of a paused node are warned of missed publications if the publishing node has restarted", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    await sim.settle(it.c.cluster.shutdown());
+    a.clock.pause();
+    await sim.clock.runUntil(() => b.events.includes("down a timeout"));
+    expect(await sim.settle(b.cluster.channel("news").publish("hi"))).toEqual({ connections: 0, unknown: 0 });
+    await sim.settle(b.cluster.shutdown());
+    a.clock.resume();
+    await sim.node("b");
+    await sim.whole();
+    await sim.clock.advance(10);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
