@@ -320,6 +320,9 @@ export interface Cluster {
    * Returns a function that removes the handler. Can be called at any time. Throws `invalid-option` if the
    * name already has a handler.
    *
+   * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
+   * milliseconds. Until then, its requests still fail with `unsupported`.
+   *
    * @example
    * ```ts
    * cluster.onNodeRequest("uptime", () => String(process.uptime()));
