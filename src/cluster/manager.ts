@@ -448,14 +448,14 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    // Uses `then()` because `await frame` would keep the original reply in memory, even after the loop below
+    // Uses `then()` because `await frame` would keep the original reply in memory, even after the code below
     // has replaced that reply with a short error.
     return frame.then(async (reply) => {
-      while (!outbox.sendReply(reply)) {
+      if (!outbox.sendReply(reply)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
         // exhaust memory.
         reply = withoutData(reply);
-        await new Promise<void>((resolve) => outbox.whenReplyFits(resolve));
+        await outbox.queueReply(reply);
       }
       outbox.openRequests--;
     });

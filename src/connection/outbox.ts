@@ -288,13 +288,24 @@ export class Outbox implements Consumer {
   /**
    * Sends the reply to a request of an SDK client. Also works after `finish()`, because the client then still
    * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
-   * must then retry when `whenReplyFits()` calls its listener.
+   * must then pass a short reply to `queueReply()`.
    */
   sendReply(frame: Bytes): boolean {
     let isRefused = false;
     const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
     if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true, true);
     return !isRefused;
+  }
+
+  /**
+   * Queues a short reply even if the outbox is full. The reply counts towards the memory budget, so a client
+   * that keeps asking without reading gets evicted. Resolves when the reply is delivered or lost. The caller
+   * must limit how many replies wait.
+   */
+  queueReply(frame: Bytes): Promise<void> {
+    this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);
+    if (!this.#takesReplies) return Promise.resolve();
+    return new Promise((resolve) => this.#accept(frame, frame.byteLength, () => resolve(), Infinity, false));
   }
 
   get #takesReplies(): boolean {
@@ -323,12 +334,6 @@ export class Outbox implements Consumer {
    */
   whenWritable(listener: () => void): void {
     if (this.#state !== "open") return listener();
-    this.whenReplyFits(listener);
-  }
-
-  /** Like `whenWritable()`, but works after `finish()` too, when only replies can still be sent. */
-  whenReplyFits(listener: () => void): void {
-    if (!this.#takesReplies) return listener();
     (this.#writableListeners ??= []).push(listener);
     // If this queue has room, then the caller is blocked by the memory limit that all clients share. No event
     // fires when shared memory is freed, so retry after `SLOW_MS`. By then, slow consumers can be evicted.

@@ -248,6 +248,18 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
+  test("replies that wait for a client that never reads count towards `clientBytesMax`", async () => {
+    const sim = new SimCluster(9);
+    const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000, clientBytesMax: 2_000_000 });
+    const sdk = node.connectSdk("eve", 0);
+    for (let number = 0; number < 2_000; number++) {
+      void node.cluster.reply("eve", sdk, Promise.resolve(encodeReply(number, "")));
+      if (number % 10 === 0) await sim.clock.advance(10);
+    }
+    expect(sdk.closedWith?.code).toBe(4008);
+    await sim.stop();
+  });
+
   test("during a shutdown, a node replaces long replies with errors once a slow SDK client's queue is full", async () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a");

@@ -436,6 +436,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a client without rights cannot make more than 1,000 members() calls wait on a node",
   },
   {
+    harm: "clients that send requests and never read fill a node's memory with replies",
+    file: "src/connection/outbox.ts",
+    guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
+    instead: "",
+    testFile: "test/cluster/manager.test.ts",
+    testName: "replies that wait for a client that never reads count towards `clientBytesMax`",
+  },
+  {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
     guard: "< LEAVES_MAX",
