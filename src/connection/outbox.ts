@@ -414,7 +414,10 @@ export class Outbox implements Consumer {
   }
 
   #hand(entry: Entry): void {
-    if (!this.#trySend(entry.data)) {
+    const isSent = this.#trySend(entry.data);
+    // An application's sink may unregister its connection during `send()`.
+    if (this.#state === "closed") return this.#settle(entry, "closed");
+    if (!isSent) {
       this.#makeQueues();
       this.#handed.pushBack(entry);
       return this.closed();

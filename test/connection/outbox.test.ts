@@ -132,6 +132,16 @@ describe("an outbox", () => {
     expect(fixture.outcomes).toEqual(["closed"]);
   });
 
+  test("an outbox frees a message whose socket unregisters its connection during send()", () => {
+    const fixture = new Fixture(0);
+    fixture.sink.send = () => {
+      fixture.outbox.closed();
+      return false;
+    };
+    fixture.send("x");
+    expect([fixture.outcomes, fixture.counters.queuedBytes]).toEqual([["closed"], 0]);
+  });
+
   test("an outbox hands all queued messages to the socket before closing it", async () => {
     const fixture = new Fixture(10, { sinkBytesMax: 20 });
     for (let index = 0; index < 5; index++) fixture.send(`message ${index}`);
