@@ -81,7 +81,7 @@ export class MemberLists {
     checkChannelName(name);
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
-    const listed = presence === undefined ? await this.#sharedListing(name) : undefined;
+    const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;
     const enqueue = (): Promise<string> =>
       this.#paced(() => {
         checkWanted();
@@ -98,6 +98,16 @@ export class MemberLists {
     } finally {
       if (this.#lastTexts.get(name) === text) this.#lastTexts.delete(name);
     }
+  }
+
+  /**
+   * Queries a channel's members once the lists that are queued now have been encoded. The clients that ask in
+   * the meantime share the query. A query that needs no other node ends at once, so without this wait, each
+   * client would make its own query and keep its own list in memory.
+   */
+  async #listingInTurn(name: string): Promise<Member[]> {
+    await this.#lastTexts.get(name)?.catch(() => {});
+    return await this.#sharedListing(name);
   }
 
   /** Adds `encode` to the encoding queue, and resolves with its result. */

@@ -1,6 +1,7 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
 import { connect, silentLogger } from "../../mod.ts";
+import { MemberLists } from "../../src/channel/member_lists.ts";
 import { encodePublish, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
@@ -199,6 +200,38 @@ describe("a client", () => {
       await sim.stop();
     },
   );
+
+  test("clients that ask for the members of a channel without presence in one turn share a few queries", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
+    const clients = ids.map((id) =>
+      new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), {})
+    );
+    const room = node.cluster.channel("room");
+    await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
+    // Each query builds a list, which stays in memory until its clients are answered.
+    const { page } = MemberLists.prototype;
+    let queries = 0;
+    MemberLists.prototype.page = function (query) {
+      queries++;
+      return page.call(this, query);
+    };
+    try {
+      const lists: Promise<string>[] = [];
+      for (const client of clients) {
+        lists.push(client.answer(request(TOPIC.members, "room")));
+        // Runtimes run all microtasks between the events of two sockets.
+        for (let microtasks = 0; microtasks < 100; microtasks++) await Promise.resolve();
+      }
+      const texts = await sim.settle(Promise.all(lists));
+      expect(texts.map((text) => JSON.parse(text).length)).toEqual(Array(100).fill(100));
+    } finally {
+      MemberLists.prototype.page = page;
+    }
+    expect(queries).toBeLessThan(20);
+    await sim.stop();
+  });
 
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);

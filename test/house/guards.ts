@@ -444,6 +444,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "replies that wait for a client that never reads count towards `clientBytesMax`",
   },
   {
+    harm: "the members of a large channel block a node and fill its memory by asking for the member list",
+    file: "src/channel/member_lists.ts",
+    guard: "await this.#lastTexts.get(name)?.catch(() => {});",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "clients that ask for the members of a channel without presence in one turn share a few queries",
+  },
+  {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
     guard: "< LEAVES_MAX",
