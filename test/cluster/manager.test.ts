@@ -250,7 +250,11 @@ describe("a node of the cluster", () => {
 
   test("replies that wait for a client that never reads count towards `clientBytesMax`", async () => {
     const sim = new SimCluster(9);
-    const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000, clientBytesMax: 2_000_000 });
+    const node = await sim.node("a", {
+      slowConsumer: "drop",
+      outboxBytesMax: 1_000,
+      clientBytesMax: 2_000_000,
+    });
     const sdk = node.connectSdk("eve", 0);
     for (let number = 0; number < 2_000; number++) {
       void node.cluster.reply("eve", sdk, Promise.resolve(encodeReply(number, "")));

@@ -449,7 +449,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "await this.#lastTexts.get(name)?.catch(() => {});",
     instead: "",
     testFile: "test/channel/bad_input.test.ts",
-    testName: "clients that ask for the members of a channel without presence in one turn share a few queries",
+    testName:
+      "clients that ask for the members of a channel without presence in one turn share a few queries",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
