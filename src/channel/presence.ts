@@ -1,5 +1,6 @@
 import { personOf } from "../client_protocol.ts";
 import type { Clock } from "../lib/clock.ts";
+import { Deadlines } from "../lib/deadlines.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Claims } from "../replica/claims.ts";
 import { NONE } from "../replica/id_index.ts";
@@ -43,6 +44,11 @@ export class Presence {
   readonly #members = new Map<string, Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new Map<string, Watch>();
+  /**
+   * Ends a watch in a later turn if it still has no listener. Starting a watch reads all members, so clients
+   * could otherwise block the node by subscribing and unsubscribing many times in one turn.
+   */
+  readonly #unwatched: Deadlines<string>;
   /** The people for whom this node has emitted `leave` while starting. Undefined once the node has joined. */
   #earlyLeaves: Set<string> | undefined = new Set();
   /**
@@ -64,6 +70,9 @@ export class Presence {
     this.#leaveDelayMsOf = leaveDelayMsOf;
     this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
       this.#watches.get(channel)?.attendance.leaveIfGone(member);
+    });
+    this.#unwatched = new Deadlines(clock, (channel) => {
+      if (this.#watches.get(channel)?.listeners.size === 0) this.#watches.delete(channel);
     });
     claims.onChange((change) => this.#changed(change));
   }
@@ -124,7 +133,7 @@ export class Presence {
     listeners.add(listener);
     return () => {
       if (!listeners.delete(listener) || listeners.size > 0) return;
-      this.#watches.delete(channel);
+      if (this.#watches.has(channel)) this.#unwatched.add(channel, this.#clock.now());
     };
   }
 
@@ -141,6 +150,7 @@ export class Presence {
   /** Stops calling the current listeners. Idempotent. */
   stop(): void {
     this.#gracePeriods.stop();
+    this.#unwatched.stop();
     this.#watches.clear();
   }
 

@@ -863,6 +863,7 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
+    await sim.clock.advance(10);
     // Tracking without listeners has no visible effect, so the test counts the calls.
     const { present } = Attendance.prototype;
     let tracked = 0;
@@ -874,6 +875,23 @@ describe("members", () => {
       Attendance.prototype.present = present;
     }
     expect(tracked).toBe(0);
+  });
+
+  test("a node reads a channel's members once per turn, however often its only watcher comes and goes", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    a.connect("bob");
+    await sim.settle(room.add("bob"));
+    const { present } = Attendance.prototype;
+    let read = 0;
+    Attendance.prototype.present = () => void read++;
+    try {
+      for (let round = 0; round < 10; round++) room.on("join", () => {})();
+    } finally {
+      Attendance.prototype.present = present;
+    }
+    expect(read).toBe(1);
   });
 
   test("listeners get `join` before `leave`, even if the first `join` listener unregisters the connection", async () => {

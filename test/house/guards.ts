@@ -453,6 +453,14 @@ const PROTECTIONS: readonly Guard[] = [
       "clients that ask for the members of a channel without presence in one turn share a few queries",
   },
   {
+    harm: "clients block a node by repeatedly starting and ending the only watch of a large channel",
+    file: "src/channel/presence.ts",
+    guard: "this.#unwatched.add(channel, this.#clock.now());",
+    instead: "this.#watches.delete(channel);",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a node reads a channel's members once per turn, however often its only watcher comes and goes",
+  },
+  {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
     guard: "< LEAVES_MAX",
