@@ -863,6 +863,7 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
+    await sim.clock.advance(10);
     // Tracking without listeners has no visible effect, so the test counts the calls.
     const { present } = Attendance.prototype;
     let tracked = 0;
@@ -874,6 +875,23 @@ describe("members", () => {
       Attendance.prototype.present = present;
     }
     expect(tracked).toBe(0);
+  });
+
+  test("a node reads a channel's members once per turn, however often its only watcher comes and goes", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    a.connect("bob");
+    await sim.settle(room.add("bob"));
+    const { present } = Attendance.prototype;
+    let read = 0;
+    Attendance.prototype.present = () => void read++;
+    try {
+      for (let round = 0; round < 10; round++) room.on("join", () => {})();
+    } finally {
+      Attendance.prototype.present = present;
+    }
+    expect(read).toBe(1);
   });
 
   test("listeners get `join` before `leave`, even if the first `join` listener unregisters the connection", async () => {
@@ -1428,6 +1446,23 @@ describe("a node that does not answer", () => {
     sim.hub.heal();
     await sim.node("b");
     await sim.clock.runUntil(() => a.events.includes("down b restarted"), 5_000);
+    await sim.clock.advance(10);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+  });
+
+  test("SDK clients of a paused node are warned of missed publications if the publishing node has restarted", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    await sim.settle(it.c.cluster.shutdown());
+    a.clock.pause();
+    await sim.clock.runUntil(() => b.events.includes("down a timeout"));
+    expect(await sim.settle(b.cluster.channel("news").publish("hi"))).toEqual({ connections: 0, unknown: 0 });
+    await sim.settle(b.cluster.shutdown());
+    a.clock.resume();
+    await sim.node("b");
+    await sim.whole();
     await sim.clock.advance(10);
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
   });
