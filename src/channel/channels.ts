@@ -39,6 +39,7 @@ import {
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
 import type { RecentCloses } from "./recent_closes.ts";
+import { RequestLoad } from "./request_load.ts";
 import { type CloseRequest, UserCloser } from "./user_closer.ts";
 
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
@@ -70,6 +71,7 @@ export interface SubscribeOptions extends MemberOptions {
 }
 
 export class Channels {
+  readonly requestLoad: RequestLoad;
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
@@ -96,6 +98,7 @@ export class Channels {
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
+    this.requestLoad = new RequestLoad(options.connectionChannelsMax);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));

@@ -256,9 +256,8 @@ export interface ClientChannel {
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
   /**
    * Resolves with all subscribed connections. Rejects with `unauthorized` if the client may not see them, and
-   * with `backpressure` if a node is too overloaded to answer, or if 1,000 earlier calls are waiting. Also
-   * rejects like `FlotillaClient.request()`, for example with `node-lost` if the client reconnects to another
-   * node before the list arrives.
+   * with `backpressure` if a node is too overloaded to answer. Also rejects like `FlotillaClient.request()`,
+   * for example with `node-lost` if the client reconnects to another node before the list arrives.
    *
    * In a channel with `presence`, a disconnected user stays in the list for `leaveDelayMs`. In other channels,
    * the list omits the connections of nodes that do not answer in time.

@@ -21,11 +21,6 @@ const REQUEST_CHARACTERS_MAX = 4_096;
  * thousands, and `messagesPerSecond` does not apply to them.
  */
 const UNPACED_URL_CHANNELS = 16;
-/**
- * How many of a client's member-list requests may wait behind an earlier request for the same channel. Each
- * takes about 2 KB, and a client can send them faster than the node answers, even without any rights.
- */
-const WAITING_LISTINGS_MAX = 1_000;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -62,11 +57,12 @@ export class ClientChannels {
    * Per channel, a promise that resolves when the next member-list request may start. Created on first use.
    */
   #listings: Map<string, Promise<void>> | undefined;
-  #waitingListings = 0;
   /**
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
   #leaves: RecentLeaves | undefined;
+  /** The number of this client's unanswered requests. */
+  #openRequests = 0;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -121,30 +117,54 @@ export class ClientChannels {
 
   /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
   async answer({ topic, data }: RequestFrame): Promise<string> {
-    const { channels } = this.#serving;
     switch (topic) {
       case TOPIC.subscribe: {
         const { channel, presence } = JSON.parse(textOf(data)) as { channel: string; presence?: boolean };
-        await this.subscribe(channel, presence === true);
+        checkChannelName(channel);
+        // The SDK takes a refusal as the end of an existing subscription.
+        await this.#counted(
+          () => this.subscribe(channel, presence === true),
+          () => this.#unsubscribe(channel),
+        );
         return "";
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
         return "";
-      case TOPIC.publish: {
-        if (typeof data === "string") {
-          throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
-        }
-        const message = decodePublish(data);
-        await this.#checkPublishing(message.channel);
-        const sender = { connectionId: this.#connectionId, userId: this.#rights.userId };
-        return JSON.stringify(await channels.publish(message.channel, message.data, {}, sender));
-      }
+      case TOPIC.publish:
+        return await this.#counted(() => this.#publish(data));
       case TOPIC.members:
-        return await this.#membersInTurn(textOf(data));
+        return await this.#counted(() => this.#membersInTurn(textOf(data)));
       default:
         throw new FlotillaError("unsupported", `this node does not support the request topic ${topic}`);
     }
+  }
+
+  /** Handles a request, unless `RequestLoad` refuses it. Then calls `onRefused` and rejects with `backpressure`. */
+  async #counted<Reply>(handle: () => Promise<Reply>, onRefused?: () => void): Promise<Reply> {
+    const { requestLoad } = this.#serving.channels;
+    if (!requestLoad.take(this.#openRequests)) {
+      onRefused?.();
+      const why = `the node is overloaded, and ${this.#openRequests} requests of this client are waiting`;
+      throw new FlotillaError("backpressure", `cannot use a channel: ${why}; await them first`);
+    }
+    this.#openRequests++;
+    try {
+      return await handle();
+    } finally {
+      this.#openRequests--;
+      requestLoad.give();
+    }
+  }
+
+  async #publish(request: string | Bytes): Promise<string> {
+    if (typeof request === "string") {
+      throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
+    }
+    const { channel, data } = decodePublish(request);
+    await this.#checkPublishing(channel);
+    const sender = { connectionId: this.#connectionId, userId: this.#rights.userId };
+    return JSON.stringify(await this.#serving.channels.publish(channel, data, {}, sender));
   }
 
   /** Must be called when the client's socket has closed. */
@@ -160,12 +180,7 @@ export class ClientChannels {
    */
   #membersInTurn(channel: string): Promise<string> {
     const listings = this.#listings ??= new Map<string, Promise<void>>();
-    const turn = listings.get(channel);
-    if (turn !== undefined && this.#waitingListings >= WAITING_LISTINGS_MAX) {
-      const why = `${WAITING_LISTINGS_MAX} requests for member lists are waiting; await them first`;
-      throw new FlotillaError("backpressure", `cannot ${VERBS.presence} ${shown(channel)}: ${why}`);
-    }
-    const list = turn === undefined ? this.#members(channel) : this.#membersAfter(turn, channel);
+    const list = listings.get(channel)?.then(() => this.#members(channel)) ?? this.#members(channel);
     const pause = async (): Promise<void> => {
       if (!this.#hasEnded) await sleep(this.#serving.clock, 0);
       if (listings.get(channel) === done) listings.delete(channel);
@@ -173,13 +188,6 @@ export class ClientChannels {
     const done = list.then(pause, pause);
     listings.set(channel, done);
     return list;
-  }
-
-  async #membersAfter(turn: Promise<void>, channel: string): Promise<string> {
-    this.#waitingListings++;
-    await turn;
-    this.#waitingListings--;
-    return await this.#members(channel);
   }
 
   async #members(channel: string): Promise<string> {

@@ -72,6 +72,7 @@ export interface Serving {
     | "membersJson"
     | "list"
     | "recentCloses"
+    | "requestLoad"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

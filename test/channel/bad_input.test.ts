@@ -161,20 +161,41 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client without rights cannot make more than 1,000 members() calls wait on a node", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    const channels = new ClientChannels(node.cluster.serving, () => false, "eve", node.connect("eve"), {});
-    const members = (): Promise<string> => codeOf(channels.answer(request(TOPIC.members, "room")));
-    for (let burst = 0; burst < 2; burst++) {
-      const codes = await sim.settle(Promise.all(Array.from({ length: 1_101 }, members)));
-      // The first call does not wait.
-      expect(codes.lastIndexOf("unauthorized")).toBe(1_000);
-      expect(codes.slice(1_001)).toEqual(Array(100).fill("backpressure"));
-      await sim.clock.advance(10);
-    }
-    await sim.stop();
-  });
+  test.each(["subscribe", "publish", "members"] as const)(
+    "while 20,000 channel requests wait on a node, it refuses the %s requests of clients that flood it",
+    async (topic) => {
+      const sim = new SimCluster(3);
+      const node = await sim.node("a", { connectionChannelsMax: 10 });
+      await sim.clock.runUntil(() => node.cluster.ready);
+      const verdict = Promise.withResolvers<boolean>();
+      const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
+      const [eve, mallory] = ["eve", "mallory"].map((id) =>
+        new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), {})
+      ) as [ClientChannels, ClientChannels];
+      const data = {
+        subscribe: (channel: string) => JSON.stringify({ channel }),
+        publish: (channel: string) => encodePublish(channel, ""),
+        members: (channel: string) => channel,
+      }[topic];
+      const ask = (client: ClientChannels, count: number, channel = "room"): Promise<string>[] =>
+        Array.from(
+          { length: count },
+          () => codeOf(client.answer({ ...request(TOPIC[topic], ""), data: data(channel) })),
+        );
+      await sim.settle(mallory.subscribe("lobby"));
+      const floods = [ask(eve, 20_001), ask(mallory, 1_011), ask(mallory, 1, "lobby")];
+      await eve.answer(request(TOPIC.unsubscribe, "lobby"));
+      for (const client of [eve, mallory]) client.ended();
+      verdict.resolve(false);
+      const codes = await sim.settle(Promise.all(floods.map((flood) => Promise.all(flood))));
+      expect(codes.map((each) => each.indexOf("backpressure"))).toEqual([20_000, 1_010, 0]);
+      // The SDK takes a refused subscribe request as the end of the subscription.
+      const members = await sim.settle(node.cluster.channel("lobby").members());
+      expect(members.length).toBe(topic === "subscribe" ? 0 : 1);
+      expect(await sim.settle(Promise.all(ask(eve, 1_011)))).not.toContain("backpressure");
+      await sim.stop();
+    },
+  );
 
   test.each(["on", "off"])(
     "if all clients of a room call members() at once, the node answers only a few per turn of the event loop (presence: %s)",

@@ -1,4 +1,5 @@
 import { RecentCloses } from "../../src/channel/recent_closes.ts";
+import { RequestLoad } from "../../src/channel/request_load.ts";
 import type {
   BroadcastOptions,
   ClusterEvents,
@@ -128,6 +129,7 @@ export class FakeCluster implements ServedCluster {
         membersJson: withoutChannels,
         list: withoutChannels,
         recentCloses: new RecentCloses(),
+        requestLoad: new RequestLoad(1_000),
       },
       countRejection: (kind) => void this.rejected[kind]++,
       listening: (port) => void (this.port = port),
