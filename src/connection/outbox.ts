@@ -415,8 +415,11 @@ export class Outbox implements Consumer {
 
   #hand(entry: Entry): void {
     const isSent = this.#trySend(entry.data);
-    // An application's sink may unregister its connection during `send()`.
-    if (this.#state === "closed") return this.#settle(entry, "closed");
+    // An application's sink may unregister its connection during `send()`, as a long poll does. The message
+    // is then delivered only if the sink has sent all of it.
+    if (this.#state === "closed" && (!isSent || this.#bufferedBytes > 0)) {
+      return this.#settle(entry, "closed");
+    }
     if (!isSent) {
       this.#makeQueues();
       this.#handed.pushBack(entry);

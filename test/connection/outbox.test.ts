@@ -142,6 +142,21 @@ describe("an outbox", () => {
     expect([fixture.outcomes, fixture.counters.queuedBytes]).toEqual([["closed"], 0]);
   });
 
+  test.each<[string, SendOutcome, number]>([["sends", "delivered", Infinity], ["buffers", "closed", 0]])(
+    "if a socket %s a message and unregisters its connection during send(), the outcome is `%s`",
+    (_verb, outcome, bytesPerMs) => {
+      const fixture = new Fixture(bytesPerMs);
+      const send = fixture.sink.send.bind(fixture.sink);
+      fixture.sink.send = (data) => {
+        const isSent = send(data);
+        fixture.outbox.closed();
+        return isSent;
+      };
+      fixture.send("x");
+      expect([fixture.outcomes, fixture.counters.queuedBytes]).toEqual([[outcome], 0]);
+    },
+  );
+
   test("an outbox hands all queued messages to the socket before closing it", async () => {
     const fixture = new Fixture(10, { sinkBytesMax: 20 });
     for (let index = 0; index < 5; index++) fixture.send(`message ${index}`);
