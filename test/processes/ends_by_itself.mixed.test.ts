@@ -5,7 +5,7 @@ import { RUNTIMES } from "../support/runtimes.ts";
 import { Fleet } from "./fleet.ts";
 
 const PATIENCE_MS = 40_000;
-/** How long the test waits for a node to stop. A stopping node waits only 1 s for unresponsive clients. */
+/** How long the test waits for a node to stop. A stopping node waits only 5 s for unresponsive clients. */
 const ENDS_MS = 10_000;
 const upgradeAs = (id: string): string =>
   `GET /ws?id=${id} HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\nconnection: upgrade\r\n` +

@@ -53,6 +53,8 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
       });
     await until("the message is there", () => client.frames.length === 1);
     node.signal("SIGTERM");
+    await until("the node is leaving", () => client.closeFrame() !== undefined);
+    client.destroy();
     expect((await node.ended()).code).toBe(0);
     expect(client.closeFrame()?.code).toBe(1001);
   }, PATIENCE_MS);
@@ -79,6 +81,7 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
       await (await fetch(`http://127.0.0.1:${port}/api/shutdown`, { method: "POST" })).text();
       await until("the node is leaving", () => client.closeFrame() !== undefined);
       node.signal("SIGTERM");
+      client.destroy();
       const { code, output } = await node.ended();
       expect([code, output.match(/left after/g)?.length]).toEqual([0, 1]);
       unfinished.destroy();
