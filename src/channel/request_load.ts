@@ -1,6 +1,6 @@
 /** A waiting request takes up to 6.5 KB, so this many take up to 130 MB. */
 const NODE_REQUESTS_MAX = 20_000;
-/** How many requests a client may always have open, besides one for each channel that it may be in. */
+/** Even on an overloaded node, a client may have this many requests pending, plus `connectionChannelsMax`. */
 const CLIENT_REQUESTS_MIN = 1_000;
 
 /**

@@ -64,7 +64,7 @@ export class UserCloser {
       }
     };
     const owners = this.#audiences.nodesOf(userAudience(request.userId));
-    // A request timeout would not do here, because it withdraws a request that is still queued.
+    // Uses a separate timer. A request timeout would cancel a queued request, and the peer would never get it.
     const givenUp = Promise.withResolvers<number>();
     const timer = this.#clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
     const closing = [this.#links, ...this.#links.sessions()].map(({ nodeId }) =>

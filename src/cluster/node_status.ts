@@ -32,9 +32,9 @@ export class NodeStatuses implements LinkService {
   readonly #links: Pick<Links, "sessions" | "peer">;
   readonly #peers = new Map<string, NodeStatus>();
   readonly #isHost: boolean;
-  /** The connected peers that are hosts. A host is a node that can have clients: no guest and no witness. */
+  /** The connected peers that are hosts. A host can have clients, unlike a guest or a witness. */
   readonly #hosts = new Set<string>();
-  /** By peer: the other hosts to which that peer was connected when it last sent its status. */
+  /** Maps each peer's nodeId to the hosts listed in its latest status. The peer was connected to those hosts. */
   readonly #namedBy = new Map<string, readonly string[]>();
   #own: NodeStatus = UNKNOWN;
   /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */

@@ -84,7 +84,7 @@ export interface Refuse {
 }
 
 /**
- * Tells the peer that the sender has stopped before their handshake has finished. It needs no proof: only a
+ * Tells the peer that the sender has stopped while it had no session with the peer. It needs no proof: only a
  * node with the secret can encrypt it, and a replay names an incarnation that has stopped anyway.
  */
 export interface Goodbye {

@@ -50,7 +50,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   #session: LinkSession | undefined;
   /** The peer's incarnation in the latest session. */
   #incarnation: string | null = null;
-  /** The incarnation of the peer that has said goodbye, if any. */
+  /** The incarnation named in the peer's latest `goodbye` message. Undefined if none has arrived. */
   #stoppedIncarnation: string | undefined;
   #lastHeardAt = 0;
   #downAt = 0;

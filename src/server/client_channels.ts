@@ -121,7 +121,7 @@ export class ClientChannels {
       case TOPIC.subscribe: {
         const { channel, presence } = JSON.parse(textOf(data)) as { channel: string; presence?: boolean };
         checkChannelName(channel);
-        // The SDK takes a refusal as the end of an existing subscription.
+        // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
         await this.#counted(
           () => this.subscribe(channel, presence === true),
           () => this.#unsubscribe(channel),
@@ -140,7 +140,7 @@ export class ClientChannels {
     }
   }
 
-  /** Handles a request, unless `RequestLoad` refuses it. Then calls `onRefused` and rejects with `backpressure`. */
+  /** Handles a request. If `RequestLoad` refuses it, calls `onRefused` and rejects with `backpressure` instead. */
   async #counted<Reply>(handle: () => Promise<Reply>, onRefused?: () => void): Promise<Reply> {
     const { requestLoad } = this.#serving.channels;
     if (!requestLoad.take(this.#openRequests)) {

@@ -173,7 +173,7 @@ test("a started guest does not wait for another guest that never answers its han
 });
 
 describe.each([["guest", true], ["node", false]])("a starting %s", (_, guest) => {
-  // The lower nodeId starts the handshake. Each of its messages takes 10 ms.
+  // The node with the lower nodeId starts the handshake. Each handshake message takes 10 ms.
   test.each([
     ["before it answers the hello", "f", 5],
     ["after it has answered the hello", "f", 15],

@@ -132,7 +132,7 @@ describe("an outbox", () => {
     expect(fixture.outcomes).toEqual(["closed"]);
   });
 
-  test("an outbox frees a message whose socket unregisters its connection during send()", () => {
+  test("an outbox releases a message's memory if the socket unregisters the connection during send()", () => {
     const fixture = new Fixture(0);
     fixture.sink.send = () => {
       fixture.outbox.closed();

@@ -92,7 +92,7 @@ describe("links", () => {
     }
   });
 
-  test("a goodbye that overtakes the confirm prevents the session, and its replay does not harm the next incarnation", async () => {
+  test("no session starts if `goodbye` arrives before `confirm`, and a replayed `goodbye` does not affect the restarted peer", async () => {
     const sim = new SimLinks(6, { faults: { latencyMs: 10 } });
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.start(a, b);
