@@ -338,32 +338,35 @@ test("getConnInfo of Hono works in an app that listen() serves", async () => {
   expect(remote).toMatchObject({ address: "127.0.0.1", port: expect.any(Number) });
 });
 
-test("if a socket cannot be paused, acceptor() closes it with 1008 when too many incoming messages are queued", () => {
-  const closes: unknown[] = [];
-  const listeners: Record<string, (event: SocketEvent) => void> = {};
-  const webSocket = {
-    readyState: 1,
-    bufferedAmount: 0,
-    binaryType: "",
-    send() {},
-    close: (code?: number) => void closes.push(code),
-    addEventListener: (type: string, listener: (event: SocketEvent) => void) =>
-      void (listeners[type] = listener),
-    removeEventListener() {},
-  };
-  const accept = acceptor(cluster, { onMessage: () => new Promise(() => {}) });
-  accept(webSocket, { headers: {} }, { connectionId: "alice" });
-  const message = { type: "message", data: new Uint8Array(cluster.messageBytesMax) };
-  const countMax = 16 * 1_048_576 / cluster.messageBytesMax;
-  for (let count = 1; count < countMax; count++) listeners.message?.(message);
-  expect(closes).toEqual([]);
-  listeners.message?.(message);
-  expect(closes).toEqual([1008]);
-  listeners.close?.({ type: "close", code: 1008 });
-  accept(webSocket, { headers: {} }, null);
-  expect(closes).toEqual([1008, 4001]);
-  listeners.close?.({ type: "close", code: 4001 });
-});
+// A waiting message counts as 1 KiB more than its length.
+test.each([[16_384, 0], [252, 65_536]])(
+  "acceptor() closes a socket that cannot be paused with 1008 when more than %d messages of %d bytes are queued",
+  (countMax, bytes) => {
+    const closes: unknown[] = [];
+    const listeners: Record<string, (event: SocketEvent) => void> = {};
+    const webSocket = {
+      readyState: 1,
+      bufferedAmount: 0,
+      binaryType: "",
+      send() {},
+      close: (code?: number) => void closes.push(code),
+      addEventListener: (type: string, listener: (event: SocketEvent) => void) =>
+        void (listeners[type] = listener),
+      removeEventListener() {},
+    };
+    const accept = acceptor(cluster, { onMessage: () => new Promise(() => {}) });
+    accept(webSocket, { headers: {} }, { connectionId: "alice" });
+    const message = { type: "message", data: new Uint8Array(bytes) };
+    for (let count = 0; count < countMax; count++) listeners.message?.(message);
+    expect(closes).toEqual([]);
+    listeners.message?.(message);
+    expect(closes).toEqual([1008]);
+    listeners.close?.({ type: "close", code: 1008 });
+    accept(webSocket, { headers: {} }, null);
+    expect(closes).toEqual([1008, 4001]);
+    listeners.close?.({ type: "close", code: 4001 });
+  },
+);
 
 test("acceptor() does not register a socket of Bun that has already closed", () => {
   const webSocket = { readyState: 3, send: () => 0, getBufferedAmount: () => 0 } as unknown as BunWebSocket;

@@ -310,9 +310,9 @@ describe("limits", () => {
       client.send(OPCODE.binary, encodeCredit(1, sent, 1));
     }
     // Counts credit frames to find out how many messages the server has read. One credit frame follows each
-    // message, and credit frames bypass the onMessage queue.
+    // message, and credit frames bypass the onMessage queue. The limit of 16 MiB is reached after 963 messages.
     const { clientFrames } = cluster;
-    await until("the server reads messages", () => clientFrames.length > 1_000);
+    await until("the server reads messages", () => clientFrames.length >= 963);
     for (let trips = 0; trips < 10; trips++) await (await fetch(`${listener.url}/healthz`)).text();
     expect(clientFrames.length).toBeLessThan(total / 2);
     release();

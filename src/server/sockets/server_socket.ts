@@ -19,8 +19,11 @@ export const CLOSE_TIMEOUT_MS = 5_000;
  * be waiting for more data from the client, such as stream credit, and would hang if reading stopped.
  */
 const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
-/** Each message that is being handled counts as its length plus this many bytes. */
-const UNHANDLED_OVERHEAD_BYTES = 256;
+/**
+ * Each message that is being handled counts as its length plus this many bytes. Its promises and closures take
+ * about 1.5 KB, but a higher value would leave too little room for the 10,000 requests that the SDK allows.
+ */
+const UNHANDLED_OVERHEAD_BYTES = 1_024;
 /** How many pings a client may send while its send buffer is never empty. Their pongs take up to 1 MiB. */
 const BUFFERED_PONGS_MAX = 8_192;
 /** How many times each socket is checked within `heartbeatTimeoutMs`. */
