@@ -13,24 +13,28 @@ const BATCH_BYTES_MAX = 1_048_576;
  */
 export class Acknowledgements {
   readonly #send: (values: readonly Bytes[]) => Promise<unknown>;
+  readonly #track: (sending: Promise<void>) => void;
   readonly #waiting: Bytes[] = [];
   #isSending = false;
 
-  /** `send` gets the values in the form that `encodeValue()` returns. */
-  constructor(send: (values: readonly Bytes[]) => Promise<unknown>) {
+  /**
+   * `send` gets the values in the form that `encodeValue()` returns. Whenever sending starts, `track` gets a
+   * promise that resolves when nothing is left to send.
+   */
+  constructor(send: (values: readonly Bytes[]) => Promise<unknown>, track: (sending: Promise<void>) => void) {
     this.#send = send;
+    this.#track = track;
   }
 
-  /** If this call starts the sending, returns a promise that resolves when nothing is left to send. */
-  add(value: unknown): Promise<void> | undefined {
+  add(value: unknown): void {
     try {
       this.#waiting.push(encodeValue(value));
     } catch {
       // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as
       // missing.
-      return undefined;
+      return;
     }
-    return this.#isSending ? undefined : this.#sendAll();
+    if (!this.#isSending) this.#track(this.#sendAll());
   }
 
   async #sendAll(): Promise<void> {

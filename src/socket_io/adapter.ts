@@ -265,13 +265,13 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
-    const acknowledgements = new Acknowledgements((values) =>
+    const send = (values: readonly Bytes[]): Promise<unknown> =>
       this.#cluster.requestNode(nodeId, acks, encodeCbor(values)).catch((thrown) => {
         if (!hasCode(thrown, "backpressure") && !hasCode(thrown, "too-large")) throw thrown;
         const warning = "acknowledgements for another Socket.IO server were lost";
         this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });
-      })
-    );
+      });
+    const acknowledgements = new Acknowledgements(send, (sending) => this.#servers.track(sending));
     const end = this.#wait(timeoutOf(to.flags), () => {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
@@ -279,8 +279,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       for (const socket of this.nsp.sockets.values()) socket.acks.delete(packet.id);
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
-      const sending = acknowledgements.add(value);
-      if (sending !== undefined) this.#servers.track(sending);
+      acknowledgements.add(value);
       if (--missing === 0) end();
     });
     if (missing === 0) end();
