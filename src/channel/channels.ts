@@ -38,9 +38,9 @@ import {
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
-import type { RecentCloses } from "./recent_closes.ts";
+import { RecentCloses } from "./recent_closes.ts";
 import { RequestLoad } from "./request_load.ts";
-import { type CloseRequest, UserCloser } from "./user_closer.ts";
+import { UserCloser } from "./user_closer.ts";
 
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
@@ -72,10 +72,11 @@ export interface SubscribeOptions extends MemberOptions {
 
 export class Channels {
   readonly requestLoad: RequestLoad;
+  readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
-  /** The requests for `add()`, `remove()` and `User.close()`. */
+  /** The requests for `add()` and `remove()`. */
   readonly #requests: ChannelRequests;
   /**
    * The requests that list or count members. Clients can cause thousands of them. If they shared
@@ -116,9 +117,8 @@ export class Channels {
     this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, {
       add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
       remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
-      close: (args) => this.#userCloser.closeHere(args as CloseRequest),
     });
-    this.#userCloser = new UserCloser(context, this.#audiences, this.#requests);
+    this.#userCloser = new UserCloser(context, this.#audiences, this.recentCloses);
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (args) => this.#memberLists.page(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
@@ -159,10 +159,6 @@ export class Channels {
    */
   verify(): number {
     return this.#audiences.verify();
-  }
-
-  get recentCloses(): RecentCloses {
-    return this.#userCloser.recentCloses;
   }
 
   get repairs(): number {

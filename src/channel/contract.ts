@@ -16,6 +16,7 @@ export const MEMBERS_PORT = 10;
 export const CHANNEL_REQUESTS_PORT = 11;
 export const CHANNEL_LISTS_PORT = 12;
 export const CLOSE_NOTICES_PORT = 13;
+export const CLOSE_REQUESTS_PORT = 14;
 
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;

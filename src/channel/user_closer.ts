@@ -6,23 +6,23 @@ import type { Joined } from "../router/contract.ts";
 import type { NodeRequestsContext } from "../router/node_requests.ts";
 import { type Audiences, userAudience } from "./audiences.ts";
 import { ChannelRequests } from "./channel_requests.ts";
-import { CLOSE_NOTICES_PORT } from "./contract.ts";
-import { type Close, RecentCloses } from "./recent_closes.ts";
+import { CLOSE_NOTICES_PORT, CLOSE_REQUESTS_PORT } from "./contract.ts";
+import type { Close, RecentCloses } from "./recent_closes.ts";
 
 /** How long `User.close()` waits for a node that has no known connections of the user, in ms. */
 const NOTICE_WAIT_MS = 500;
 
-export interface CloseRequest extends Close {
+interface CloseRequest extends Close {
   readonly userId: string;
 }
 
 /** Closes all connections of a user, on all nodes. See `User.close`. */
 export class UserCloser {
-  readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #links: Pick<Links, "nodeId" | "sessions">;
   readonly #clock: Clock;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
+  readonly #recentCloses: RecentCloses;
   /** The requests to nodes that have connections of the user. */
   readonly #requests: ChannelRequests;
   /**
@@ -31,20 +31,19 @@ export class UserCloser {
    */
   readonly #notices: ChannelRequests;
 
-  /** The `close` handler of `requests` must call `closeHere()`. */
   constructor(
     context: Omit<NodeRequestsContext, "port"> & { readonly links: Pick<Links, "sessions"> },
     audiences: Audiences,
-    requests: ChannelRequests,
+    recentCloses: RecentCloses,
   ) {
     this.#links = context.links;
     this.#clock = context.clock;
     this.#joined = context.joined;
     this.#audiences = audiences;
-    this.#requests = requests;
-    this.#notices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, {
-      close: (args) => this.closeHere(args as CloseRequest),
-    });
+    this.#recentCloses = recentCloses;
+    const handlers = { close: (args: unknown) => this.#closeHere(args as CloseRequest) };
+    this.#requests = new ChannelRequests({ ...context, port: CLOSE_REQUESTS_PORT }, handlers);
+    this.#notices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, handlers);
   }
 
   /**
@@ -77,14 +76,15 @@ export class UserCloser {
   }
 
   /** Closes the user's connections on this node, and returns their number. */
-  closeHere({ userId, code, reason }: CloseRequest): number {
-    this.recentCloses.add(userId, { code, reason });
+  #closeHere({ userId, code, reason }: CloseRequest): number {
+    this.#recentCloses.add(userId, { code, reason });
     const connections = [...this.#audiences.of(userAudience(userId))];
     for (const { outbox } of connections) outbox.close(code, reason);
     return connections.length;
   }
 
   stop(): void {
+    this.#requests.stop();
     this.#notices.stop();
   }
 }

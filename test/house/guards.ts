@@ -398,7 +398,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client survives user().close() in an unfinished handshake",
     file: "src/channel/user_closer.ts",
-    guard: "this.recentCloses.add(userId, { code, reason });",
+    guard: "this.#recentCloses.add(userId, { code, reason });",
     instead: "",
     testFile: "test/channel/revocation.test.ts",
     testName: "user().close() refuses a client whose authenticate is still running, on any node",
