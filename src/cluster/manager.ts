@@ -185,7 +185,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   /** Whether this node is still connecting to the nodes that were running when it started. */
   protected get isDiscovering(): boolean {
     const { links } = this.#parts;
-    return links.isDiscovering || (links.mayOverlookNodes && !this.hasMetAll);
+    return links.isDiscovering || (links.findsPeersByBroadcast && !this.hasMetAll);
   }
 
   /** See `NodeStatuses.hasMetHost`. */

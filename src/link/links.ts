@@ -64,10 +64,10 @@ export class ClusterLinks implements Links {
   }
 
   /**
-   * Whether the transport finds nodes only by their answers to a broadcast. Its discovery then overlooks a
-   * node that is too busy to answer in time.
+   * Whether this node finds its peers by a broadcast, as it does on a transport without paths. It then overlooks
+   * a node that is too busy to answer in time.
    */
-  get mayOverlookNodes(): boolean {
+  get findsPeersByBroadcast(): boolean {
     return !this.#node.transport.features.has("paths");
   }
 
@@ -115,7 +115,7 @@ export class ClusterLinks implements Links {
     await transport.start(this.#sink());
     this.#assertRunning();
     this.#tickLater(clock.now());
-    if (!transport.features.has("paths")) this.#announce();
+    if (this.findsPeersByBroadcast) this.#announce();
   }
 
   stop(): Promise<void> {
