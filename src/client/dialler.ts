@@ -1,4 +1,4 @@
-import { type ErrorCode, FlotillaError, hasCode } from "../lib/errors.ts";
+import { FlotillaError, hasCode } from "../lib/errors.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
 import type { ClientClose, ClientSettings } from "./contract.ts";
 import { isReachable } from "./network.ts";
@@ -10,9 +10,6 @@ const REDIRECTS_MAX = 5;
 
 /** The handshake of an abandoned connection attempt may still reach the server within this many ms. */
 const LATE_HANDSHAKE_MS = 60_000;
-
-/** Errors after which another URL may work. */
-const TRY_NEXT_URL: ReadonlySet<ErrorCode> = new Set(["node-lost", "timeout"]);
 
 /**
  * Chooses the URL for each new connection. A redirect from a draining node comes first. Otherwise the client
@@ -93,7 +90,8 @@ export class Dialler {
         const next = close === undefined ? undefined : afterClose(close, url);
         if (next?.kind === "redirect" && this.redirect(next.url)) continue;
         this.#home = (this.#home + 1) % this.#homes.length;
-        const mayHelp = thrown instanceof FlotillaError && TRY_NEXT_URL.has(thrown.code);
+        // Another URL may work after these two errors.
+        const mayHelp = hasCode(thrown, "node-lost") || hasCode(thrown, "timeout");
         if (!mayHelp || ++failures >= this.#homes.length) throw thrown;
       }
     }

@@ -1,5 +1,6 @@
 import { decodeToClient, SUBPROTOCOL } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
+import type { Timer } from "../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
@@ -20,10 +21,9 @@ export function openConnection(
   settings: ClientSettings,
   signal?: AbortSignal,
 ): Promise<ServerConnection> {
-  return new Promise((resolve, reject) => {
-    const attempt = new Attempt(url, settings, signal, resolve, reject);
-    attempt.begin(complete);
-  });
+  return new Promise((resolve, reject) =>
+    new Attempt(url, settings, signal, resolve, reject).begin(complete)
+  );
 }
 
 class Attempt {
@@ -39,7 +39,7 @@ class Attempt {
   #settled = false;
   /** The runtime's error message, if the connection failed. */
   #problem = "";
-  #cancelTimer: () => void = () => {};
+  #timer: Timer | undefined;
 
   constructor(
     url: URL,
@@ -64,10 +64,9 @@ class Attempt {
     if (this.#signal?.aborted) return this.#onAbort();
     this.#signal?.addEventListener("abort", this.#onAbort);
     const { clock, connectTimeoutMs } = this.#settings;
-    const timer = clock.timer(connectTimeoutMs, () => {
+    this.#timer = clock.timer(connectTimeoutMs, () => {
       this.#fail("timeout", `no hello within ${connectTimeoutMs} ms`);
     });
-    this.#cancelTimer = () => timer.cancel();
   }
 
   #dial(url: URL): void {
@@ -75,7 +74,7 @@ class Attempt {
     this.#url = url;
     const { WebSocket } = this.#settings;
     try {
-      this.#webSocket = new WebSocket(this.#url.href, [SUBPROTOCOL]);
+      this.#webSocket = new WebSocket(url.href, [SUBPROTOCOL]);
     } catch (cause) {
       return this.#fail("invalid-option", reasonOf(cause));
     }
@@ -159,7 +158,7 @@ class Attempt {
   #settle(): boolean {
     if (this.#settled) return false;
     this.#settled = true;
-    this.#cancelTimer();
+    this.#timer?.cancel();
     this.#signal?.removeEventListener("abort", this.#onAbort);
     return true;
   }
