@@ -8,7 +8,7 @@ import {
   TOPIC,
 } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Timer } from "../lib/clock.ts";
+import { sleep, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { checkData } from "./checks.ts";
@@ -31,7 +31,7 @@ interface Wanted {
   resolve: () => void;
   reject: (error: FlotillaError) => void;
   /** Whether a node has granted the subscription at least once since `subscribe()` was called. */
-  wasGranted: boolean;
+  wasGranted?: true;
 }
 
 interface Events {
@@ -95,12 +95,12 @@ export class Channel implements ClientChannel {
 
   subscribe(): Promise<void> {
     if (this.#wanted === undefined) {
-      const settle: Omit<Wanted, "promise"> = { resolve: () => {}, reject: () => {}, wasGranted: false };
-      const promise = new Promise<void>((resolve, reject) => Object.assign(settle, { resolve, reject }));
+      let settle!: Pick<Wanted, "resolve" | "reject">;
+      const promise = new Promise<void>((resolve, reject) => settle = { resolve, reject });
       // Prevents an unhandled rejection if the application ignores this promise and listens for `removed`
       // instead.
       promise.catch(() => {});
-      this.#wanted = Object.assign(settle, { promise });
+      this.#wanted = { ...settle, promise };
       void this.#enter();
     }
     return this.#wanted.promise;
@@ -137,6 +137,9 @@ export class Channel implements ClientChannel {
     ];
     try {
       const listed: Member[] = JSON.parse(await this.#ask(TOPIC.members, this.name) as string);
+      // Continues in a new turn of the event loop. Deno delivers messages between microtasks, so an event could
+      // otherwise reach the application just before a list that lacks the change.
+      await sleep(this.#settings.clock, 0);
       const stayed = listed.filter((member) => changes.get(personOf(member)) !== null);
       for (const member of stayed) changes.delete(personOf(member));
       return [...stayed, ...changes.values()].filter((member) => member !== null);

@@ -249,6 +249,25 @@ test("the result of members() reflects the joins and leaves that arrive together
   client.close();
 });
 
+test.each([1, 2, 3, 4])(
+  "a list from members() does not lose a `join` that arrives %d microtasks after the reply, as on Deno",
+  async (microtasks) => {
+    const { client, socket } = await connected();
+    const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+    const room = client.channel("room");
+    const load = async (): Promise<Member[]> => await room.members();
+    let shown: Member[] = [];
+    room.on("join", (member) => shown = [...shown, member]);
+    const loaded = load().then((members) => shown = members);
+    socket.say(encodeReply(1, "[]"));
+    for (let count = 0; count < microtasks; count++) await Promise.resolve();
+    socket.say(encodePresence("room", "join", ann));
+    await loaded;
+    expect(shown).toEqual([ann]);
+    client.close();
+  },
+);
+
 test("members() ignores presence events from before a reconnect", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
@@ -261,6 +280,7 @@ test("members() ignores presence events from before a reconnect", async () => {
   node.sockets[0]?.lose(1006);
   await clock.advance(1_000);
   node.sockets[1]?.say(encodeReply(1, JSON.stringify([ann])));
+  await clock.advance(0);
   expect(await members).toEqual([ann]);
   client.close();
 });
