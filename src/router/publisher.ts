@@ -31,7 +31,7 @@ import {
   MESSAGES,
   type Session,
 } from "../link/contract.ts";
-import { type Frame, FrameQueue } from "../link/frame_queue.ts";
+import { FrameQueue } from "../link/frame_queue.ts";
 import { Requests } from "../link/requests.ts";
 import { deliveryOf } from "./checks.ts";
 import {
@@ -194,7 +194,10 @@ export class Publisher implements LinkService {
 
   // --- To other nodes ---
 
-  /** Sends a message to a node. Resolves with its answer, or with `UNCONFIRMED` if none comes in time. */
+  /**
+   * Sends a message to a node. Resolves with its answer, or with `UNCONFIRMED` if none comes in time. A queued
+   * message is sent even after that, because nothing would tell the node's clients that they have missed it.
+   */
   async #ask(
     nodeId: string,
     { audience, except, head }: ResolvedAddress,
@@ -204,7 +207,6 @@ export class Publisher implements LinkService {
   ): Promise<Published> {
     const peer = this.#peers.get(nodeId);
     if (peer === undefined) return UNCONFIRMED;
-    let frame: Frame | undefined;
     // Publications to a suspected node use request number 0. It matches no pending request, so the node's
     // answer is ignored.
     const send = (number = 0): void => {
@@ -214,7 +216,7 @@ export class Publisher implements LinkService {
       this.#writer.text(audience);
       this.#writer.text(except);
       this.#writer.bytes(head);
-      frame = { head: this.#writer.take(), payload };
+      const frame = { head: this.#writer.take(), payload };
       if (!peer.send(frame)) this.#answers.answered(peer.session, number, UNCONFIRMED);
     };
     if (this.#suspects.has(peer.session)) {
@@ -225,8 +227,6 @@ export class Publisher implements LinkService {
       return await this.#answers.ask(peer.session, "send a message", send, remainingMs, signal);
     } catch {
       return UNCONFIRMED;
-    } finally {
-      if (frame !== undefined) peer.unqueue(frame);
     }
   }
 

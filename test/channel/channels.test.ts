@@ -1396,6 +1396,22 @@ describe("a node that does not answer", () => {
     expect(heard).toBeLessThan(50);
   });
 
+  test("a publication that waits for a full lane still arrives if the node is suspect for a moment", async () => {
+    await using it = await world();
+    const { sim, a, c } = it;
+    const heard: number[] = [];
+    c.cluster.channel("news").on("message", ({ length }) => void heard.push(length));
+    await sim.clock.advance(100);
+    c.clock.pause();
+    const room = a.cluster.channel("news");
+    // The first publication fills the lane.
+    await sim.settle(Promise.all([room.publish(new Uint8Array(7_000_000)), room.publish("1")]));
+    c.clock.resume();
+    await sim.clock.advance(100);
+    await sim.settle(room.publish("22"));
+    expect(heard).toEqual([7_000_000, 1, 2]);
+  });
+
   test("clients get a `missed` frame for a newly started node only if a partition delayed its joining", async () => {
     await using it = await world();
     const { sim, a } = it;
