@@ -23,6 +23,7 @@ import { RedisRecords } from "./raft/witness/redis_records.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./router/router.ts";
+import { Replies } from "./server/replies.ts";
 import type { Serving } from "./server/serving.ts";
 import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from "./transport.ts";
 
@@ -154,6 +155,7 @@ export function servable(
     makeRoomForClient: () => cluster.makeRoomForClient(),
     clientFrame: (connectionId, frame) => cluster.clientFrame(connectionId, frame),
     reply: (connectionId, sink, frame) => cluster.reply(connectionId, sink, frame),
+    replies: new Replies(clock),
     handling: (handled) => cluster.handling(handled),
     channels: cluster.clientChannels,
     countRejection: (kind) => cluster.countRejection(kind),

@@ -5,7 +5,6 @@ import { admissionOf } from "./admission.ts";
 import { type Arrival, type ClientHandlers, opener, socketOptions } from "./clients.ts";
 import type { ClientOptions } from "./contract.ts";
 import { CLIENT_RULES, clientSettings } from "./listen.ts";
-import { Replies } from "./replies.ts";
 import { ROUTE_RULES } from "./routes.ts";
 import type { Identity, ServedCluster } from "./serving.ts";
 import { type BunWebSocket, openGiven } from "./sockets/bun_sockets.ts";
@@ -59,7 +58,6 @@ export function acceptor(
   const { serving } = cluster;
   const settings = clientSettings(options, serving);
   const sockets = new OpenSockets(settings, new ConnectionLimiter(settings, Infinity));
-  const replies = new Replies(serving.clock);
   const messageBytesMax = Math.min(settings.limits.messageBytes, serving.messageBytesMax);
   const take = (
     webSocket: ServerWebSocket | BunWebSocket,
@@ -74,7 +72,7 @@ export function acceptor(
     const wished = new URL(url).searchParams.get("id");
     const admission = admissionOf(identity, wished === identity?.connectionId ? wished : null, serving);
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, replies, admission, arrival),
+      open: opener(cluster, options, serving.replies, admission, arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };

@@ -25,7 +25,7 @@ import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
-import { Replies } from "./replies.ts";
+import type { Replies } from "./replies.ts";
 import type { Identity, RouteOptions, ServedCluster } from "./serving.ts";
 import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import { decoded } from "./sockets/plain_path.ts";
@@ -62,7 +62,6 @@ export function clientRoute(
   options: RouteOptions,
 ): (c: HttpContext) => Promise<Response> {
   const { serving } = cluster;
-  const replies = new Replies(serving.clock);
   return async (c) => {
     const context = requestContext(c);
     const loopbackOnly = context?.loopbackOnly ?? false;
@@ -97,7 +96,7 @@ export function clientRoute(
     const closeCount = serving.channels.recentCloses.count;
     const admission = await identifyIn(c.req.raw);
     const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
-    return upgrade(c, opener(cluster, options, replies, admission, arrival, identifyIn), {
+    return upgrade(c, opener(cluster, options, serving.replies, admission, arrival, identifyIn), {
       ...socketOptions(arrival),
       protocol,
     });

@@ -9,6 +9,7 @@ import type { Random } from "../lib/random.ts";
 import type { TlsFiles } from "../lib/tls_files.ts";
 import type { SocketAcceptor } from "../transport.ts";
 import type { RemoteAddress } from "./contract.ts";
+import type { Replies } from "./replies.ts";
 
 /**
  * The internal node interface that `serve()` and `flotillaRoutes()` use in addition to the public `Cluster`.
@@ -56,6 +57,8 @@ export interface Serving {
    * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
    */
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
+  /** All listeners of a node share this cache, because a client may repeat a request at any of them. */
+  readonly replies: Replies;
   /**
    * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is
    * handled asynchronously. Also called for sockets that are closing, and for outgoing events of Socket.IO.

@@ -197,6 +197,28 @@ describe("an SDK client", () => {
       expect(await replies).toEqual(["pay: done", "ship: done"]);
       expect(handled).toEqual(["pay", "ship"]);
     });
+
+    test("a node handles a request only once if the client reconnects to another of its listeners", async () => {
+      const clock = cluster.clock = new SimClock();
+      let handled = 0;
+      const { promise: released, resolve: release } = Promise.withResolvers<void>();
+      const onRequest = (): Promise<void> => (handled++, released);
+      const first = await serve(cluster, { port: 0, onRequest });
+      const second = await serve(cluster, { port: 0, onRequest });
+      ends.push(() => first.close(), () => second.close());
+      // A node that has just started handles no repeated requests.
+      await clock.advance(5_000);
+      const urls = [first, second].map(({ url }) => `${url.replace("http", "ws")}/ws`);
+      const client = await connect(urls, { reconnectDelayMs: 1 });
+      ends.push(() => client.close());
+      const reply = client.request("pay");
+      await until("the request has arrived", () => handled === 1);
+      const reconnected = new Promise((resolve) => client.on("reconnect", resolve));
+      await first.close();
+      await reconnected;
+      release();
+      expect([await reply, handled]).toEqual(["", 1]);
+    });
   });
 
   test("an SDK client is closed with 1002 when it replies with an oversized error", async () => {

@@ -21,6 +21,7 @@ import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../src/lib/outcome.ts";
+import { Replies } from "../../src/server/replies.ts";
 import type { ServedCluster, Serving } from "../../src/server/serving.ts";
 import type { StreamOptions, StreamResult } from "../../src/stream/contract.ts";
 import type { StreamData } from "../../src/stream/cutter.ts";
@@ -102,6 +103,7 @@ export class FakeCluster implements ServedCluster {
   readonly leaderId: string | null = null;
   readonly term = 0;
   readonly #events = new Emitter<ClusterEvents>(silentLogger);
+  #replies: Replies | undefined;
 
   get serving(): Serving {
     return {
@@ -119,6 +121,7 @@ export class FakeCluster implements ServedCluster {
         this.clientFrames.push({ connectionId, frame });
       },
       reply: async (_connectionId, sink, frame) => void sink.send(await frame),
+      replies: this.#replies ??= new Replies(this.clock),
       handling() {},
       channels: {
         subscribe: withoutChannels,
