@@ -229,7 +229,10 @@ describe("SDK clients in channels", () => {
     await b.cluster.channel("held").members();
     await clock.advance(1);
     expect(await subscribed).toBe("unauthorized");
-    expect(await client.channel("held").members()).toEqual([]);
+    let members: unknown;
+    void client.channel("held").members().then((list) => members = list);
+    await until("the members", () => clock.advance(0).then(() => members !== undefined));
+    expect(members).toEqual([]);
   });
 
   test("a client gets an error when authorize throws, and can try again", async () => {
