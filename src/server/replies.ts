@@ -34,12 +34,14 @@ export class Replies {
    */
   readonly #byAge = new Deque<Remembered>();
   #bytes = 0;
-  /** If a request arrived after this time, its reply is still in `#replies`. */
-  #completeSince: number;
+  /**
+   * If a request arrived after this time, its reply is still in `#replies`. Set by the first request, because
+   * an earlier process with the same nodeId may serve clients until this process listens.
+   */
+  #completeSince: number | undefined;
 
   constructor(clock: Pick<Clock, "now">) {
     this.#clock = clock;
-    this.#completeSince = clock.now();
   }
 
   /**
@@ -55,6 +57,7 @@ export class Replies {
     answer: () => Promise<string | Uint8Array | FlotillaError>,
   ): Promise<Bytes> {
     this.#forgetOld();
+    this.#completeSince ??= connectedAt;
     const id = `${hex(sender)} ${number}`;
     const known = this.#replies.get(id);
     if (known !== undefined) return known.frame;

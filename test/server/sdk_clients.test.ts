@@ -199,15 +199,12 @@ describe("an SDK client", () => {
     });
 
     test("a node handles a request only once if the client reconnects to another of its listeners", async () => {
-      const clock = cluster.clock = new SimClock();
       let handled = 0;
       const { promise: released, resolve: release } = Promise.withResolvers<void>();
       const onRequest = (): Promise<void> => (handled++, released);
       const first = await serve(cluster, { port: 0, onRequest });
       const second = await serve(cluster, { port: 0, onRequest });
       ends.push(() => first.close(), () => second.close());
-      // A node that has just started handles no repeated requests.
-      await clock.advance(5_000);
       const urls = [first, second].map(({ url }) => `${url.replace("http", "ws")}/ws`);
       const client = await connect(urls, { reconnectDelayMs: 1 });
       ends.push(() => client.close());
@@ -263,6 +260,16 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
   await clock.advance(60_000);
   expect(await ask(2, 62_000)).toBe("node-lost");
   expect(handled).toBe(1);
+});
+
+test("a node that has waited for its port does not handle a request that its previous process may have handled", async () => {
+  const clock = new SimClock();
+  const replies = new Replies(clock);
+  await clock.advance(30_000);
+  const sender = new Uint8Array(12);
+  const retry: RequestFrame = { kind: "request", number: 1, ageMs: 2_000, sender, topic: 1, data: "" };
+  const frame = decodeToClient(await replies.to(retry, clock.now(), () => Promise.resolve("handled")));
+  expect(frame).toMatchObject({ data: { code: "node-lost" } });
 });
 
 test("a client without the SDK gets no hello frame, and its binary messages are not decoded", async () => {
