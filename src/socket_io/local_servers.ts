@@ -77,8 +77,8 @@ export class LocalServers<Message> {
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
-  /** The events and acknowledgements in flight. Each promise resolves when the nodes have answered or failed. */
-  readonly #deliveries = new Set<Promise<void>>();
+  /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
+  readonly #deliveries = new Set<Promise<unknown>>();
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
   #batchBytes = 0;
@@ -140,14 +140,16 @@ export class LocalServers<Message> {
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
     this.#flush();
-    return this.#send([[sender, namespace, encoded]], timeoutMs).then((replies) => {
+    const delivery = this.#send([[sender, namespace, encoded]], timeoutMs);
+    this.track(delivery);
+    return delivery.then((replies) => {
       this.#logFailures("answers of other Socket.IO servers are missing", replies);
       return answersIn<Answer>(replies);
     });
   }
 
   /** Makes a shutdown wait for `delivery` if the last server closes first. `delivery` must not reject. */
-  track(delivery: Promise<void>): void {
+  track(delivery: Promise<unknown>): void {
     this.#deliveries.add(delivery);
     void delivery.then(() => this.#deliveries.delete(delivery));
   }

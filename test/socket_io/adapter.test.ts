@@ -550,6 +550,20 @@ describe("nodes", () => {
     expect(heard).toEqual([1]);
   });
 
+  test("an event that asks for acknowledgements is delivered if its node shuts down right after starting", async () => {
+    await using servers = await three();
+    const heard: unknown[] = [];
+    for (const { io } of servers.all) io.on("news", (callback: (value: number) => void) => callback(1));
+    const transportType = servers.hub.transport("d");
+    const cluster = createCluster({ nodeId: "d", transportType, dev: true, raft: false });
+    const { io, client } = await startServer(cluster);
+    client.disconnect();
+    await cluster.start();
+    io.serverSideEmit("news", (_error: unknown, values: unknown[]) => heard.push(...values));
+    await Promise.all([io.close(), cluster.shutdown()]);
+    expect(heard).toEqual([1, 1, 1]);
+  });
+
   test("several servers in one process can share a node", async () => {
     await using servers = await three();
     const [a] = servers.all;
