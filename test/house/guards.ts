@@ -437,6 +437,31 @@ const PROTECTIONS: readonly Guard[] = [
       "while 20,000 channel requests wait on a node, it refuses the publish requests of clients that flood it",
   },
   {
+    harm: "clients that send requests and never read fill a node's memory with replies",
+    file: "src/connection/outbox.ts",
+    guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
+    instead: "",
+    testFile: "test/cluster/manager.test.ts",
+    testName: "replies that wait for a client that never reads count towards `clientBytesMax`",
+  },
+  {
+    harm: "the members of a large channel block a node and fill its memory by asking for the member list",
+    file: "src/channel/member_lists.ts",
+    guard: "await this.#lastTexts.get(name)?.catch(() => {});",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "clients that ask for the members of a channel without presence in one turn share a few queries",
+  },
+  {
+    harm: "clients block a node by repeatedly starting and ending the only watch of a large channel",
+    file: "src/channel/presence.ts",
+    guard: "this.#unwatched.add(channel, this.#clock.now());",
+    instead: "this.#watches.delete(channel);",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a node reads a channel's members once per turn, however often its only watcher comes and goes",
+  },
+  {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
     guard: "< LEAVES_MAX",
