@@ -178,16 +178,22 @@ export class ClientChannels {
    * per turn of the event loop. A reply may have megabytes, so answering a burst of requests at once would
    * block the node and fill its memory.
    */
-  #membersInTurn(channel: string): Promise<string> {
+  async #membersInTurn(channel: string): Promise<string> {
+    const checkRight = async (): Promise<void> => {
+      if (!this.#hasEnded) await this.#rights.check("presence", channel);
+    };
+    // Keeps clients without rights out of the queue. A request that has to wait is checked again in its turn.
+    await checkRight();
     const listings = this.#listings ??= new Map<string, Promise<void>>();
-    const list = listings.get(channel)?.then(() => this.#members(channel)) ?? this.#members(channel);
+    const members = (): Promise<string> => this.#members(channel);
+    const list = listings.get(channel)?.then(checkRight).then(members) ?? members();
     const pause = async (): Promise<void> => {
       if (!this.#hasEnded) await sleep(this.#serving.clock, 0);
       if (listings.get(channel) === done) listings.delete(channel);
     };
     const done = list.then(pause, pause);
     listings.set(channel, done);
-    return list;
+    return await list;
   }
 
   async #members(channel: string): Promise<string> {
@@ -199,7 +205,6 @@ export class ClientChannels {
       );
     };
     checkConnected();
-    await this.#rights.check("presence", channel);
     return await this.#serving.channels.membersJson(channel, this.#sink, checkConnected);
   }
 

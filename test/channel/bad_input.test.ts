@@ -197,6 +197,19 @@ describe("a client", () => {
     },
   );
 
+  test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const channels = new ClientChannels(node.cluster.serving, () => false, "eve", node.connect("eve"), {});
+    const codes: string[] = [];
+    for (let count = 0; count < 100; count++) {
+      void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
+    }
+    await sim.clock.runUntil(() => codes.length > 0);
+    expect(codes).toEqual(Array(100).fill("unauthorized"));
+    await sim.stop();
+  });
+
   test.each(["on", "off"])(
     "if all clients of a room call members() at once, the node answers only a few per turn of the event loop (presence: %s)",
     async (presence) => {

@@ -437,6 +437,15 @@ const PROTECTIONS: readonly Guard[] = [
       "while 20,000 channel requests wait on a node, it refuses the publish requests of clients that flood it",
   },
   {
+    harm: "clients without any rights overload a node with requests for member lists",
+    file: "src/server/client_channels.ts",
+    guard: "await checkRight();",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a node refuses the members() calls of a client without rights at once, instead of queuing them",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
