@@ -52,7 +52,7 @@ export interface ChannelsContext {
     "joining" | "localConnection" | "localConnections" | "lookup" | "resolve"
   >;
   /** The memory budget for messages queued for this node's clients. */
-  readonly memory: Pick<ClientMemory, "makeRoom">;
+  readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -98,7 +98,7 @@ export class Channels {
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
-    this.requestLoad = new RequestLoad(options.connectionChannelsMax);
+    this.requestLoad = new RequestLoad(options.connectionChannelsMax, memory.bytesMax);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));

@@ -1,29 +1,52 @@
-/** A waiting request takes up to 6.5 KB, so this many take up to 130 MB. */
-const NODE_REQUESTS_MAX = 20_000;
-/** Even on an overloaded node, a client may have this many requests pending, plus `connectionChannelsMax`. */
-const CLIENT_REQUESTS_MIN = 1_000;
+/** The memory that a short request takes while it waits, in bytes. */
+const REQUEST_BYTES = 6_500;
+/** A long request counts as one more request for each 2 KiB, because the node keeps up to three copies of it. */
+const COUNTED_LENGTH = 2_048;
+/** The node is overloaded while this many requests wait. They take up to 130 MB. */
+const OVERLOAD_REQUESTS = 20_000;
+/** A client's share when the overload begins, besides one request for each channel that it may be in. */
+const SHARE_REQUESTS = 1_000;
+/** A client may always have this many requests waiting. */
+const SHARE_MIN = 16;
+/** How many times the share halves while the requests beyond `OVERLOAD_REQUESTS` fill `spareBytes`. */
+const HALVINGS = 8;
+
+/** Returns as how many requests a request counts. `length` is the length of its payload. */
+export function weightOf(length: number): number {
+  return 1 + Math.floor(length / COUNTED_LENGTH);
+}
 
 /**
  * Counts the unanswered channel requests of this node's clients. Even a client without rights can send requests
- * faster than `authorize` answers, so an overloaded node refuses the clients that have unusually many.
+ * faster than `authorize` answers, so an overloaded node limits each client to a share. The share shrinks as the
+ * load grows, because an attacker can open many connections.
  */
 export class RequestLoad {
-  readonly #clientShare: number;
+  readonly #firstShare: number;
+  /** The share halves each time the load grows by this many requests. */
+  readonly #halvingRequests: number;
   #count = 0;
 
-  constructor(connectionChannelsMax: number) {
-    this.#clientShare = CLIENT_REQUESTS_MIN + connectionChannelsMax;
+  /** `spareBytes` is roughly how much more memory the requests may take once the node is overloaded. */
+  constructor(connectionChannelsMax: number, spareBytes: number) {
+    this.#firstShare = SHARE_REQUESTS + connectionChannelsMax;
+    this.#halvingRequests = spareBytes / REQUEST_BYTES / HALVINGS;
   }
 
-  /** Counts a new request of a client that has `openRequests` already. Returns false if it must be refused. */
-  take(openRequests: number): boolean {
-    if (this.#count >= NODE_REQUESTS_MAX && openRequests >= this.#clientShare) return false;
-    this.#count++;
+  /** Counts a new request of a client whose waiting requests weigh `openWeight`. Returns false to refuse it. */
+  take(weight: number, openWeight: number): boolean {
+    const excess = this.#count - OVERLOAD_REQUESTS;
+    if (excess >= 0 && openWeight + weight > this.#shareAt(excess)) return false;
+    this.#count += weight;
     return true;
   }
 
   /** Must be called when a counted request has been answered. */
-  give(): void {
-    this.#count--;
+  give(weight: number): void {
+    this.#count -= weight;
+  }
+
+  #shareAt(excess: number): number {
+    return Math.max(this.#firstShare / 2 ** (excess / this.#halvingRequests), SHARE_MIN);
   }
 }

@@ -1,4 +1,5 @@
 import { checkChannelName } from "../channel/contract.ts";
+import { weightOf } from "../channel/request_load.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -61,8 +62,8 @@ export class ClientChannels {
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
   #leaves: RecentLeaves | undefined;
-  /** The number of this client's unanswered requests. */
-  #openRequests = 0;
+  /** The total weight of this client's unanswered requests: see `weightOf()`. */
+  #openWeight = 0;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -88,8 +89,9 @@ export class ClientChannels {
    * fails.
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
-    for (const channel of [...inIdentity, ...inUrl.slice(0, UNPACED_URL_CHANNELS)]) {
-      void this.#subscribeOrClose(channel);
+    for (const channel of inIdentity) void this.#closeIfFailed(this.subscribe(channel));
+    for (const channel of inUrl.slice(0, UNPACED_URL_CHANNELS)) {
+      void this.#closeIfFailed(this.#subscribeCounted(channel));
     }
     const rest = inUrl.slice(UNPACED_URL_CHANNELS);
     if (rest.length > 0) this.#serving.channels.paceSubscriptions(this.#subscribeEach(rest));
@@ -98,21 +100,26 @@ export class ClientChannels {
   *#subscribeEach(channels: readonly string[]): Job {
     for (const channel of channels) {
       if (this.#hasEnded) return;
-      void this.#subscribeOrClose(channel);
+      void this.#closeIfFailed(this.#subscribeCounted(channel));
       yield 1;
     }
   }
 
-  async #subscribeOrClose(channel: string): Promise<void> {
+  async #closeIfFailed(subscription: Promise<void>): Promise<void> {
     try {
-      await this.subscribe(channel);
+      await subscription;
     } catch (thrown) {
       if (this.#hasEnded) return;
-      this.ended();
       const { code, message } = asChannelError(thrown);
-      if (code === "closed" || code === "not-running") return;
-      this.#sink.close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
+      if (code === "closed" || code === "not-running") return this.ended();
+      this.#close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
     }
+  }
+
+  /** Closes the socket, and starts no further checks while it is closing. */
+  #close(code: number, reason: string): void {
+    this.ended();
+    this.#sink.close(code, reason);
   }
 
   /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
@@ -121,40 +128,52 @@ export class ClientChannels {
       case TOPIC.subscribe: {
         const { channel, presence } = JSON.parse(textOf(data)) as { channel: string; presence?: boolean };
         checkChannelName(channel);
-        // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
-        await this.#counted(
-          () => this.subscribe(channel, presence === true),
-          () => this.#unsubscribe(channel),
-        );
+        await this.#subscribeCounted(channel, presence === true, data.length);
         return "";
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
         return "";
       case TOPIC.publish:
-        return await this.#counted(() => this.#publish(data));
+        return await this.#counted(data.length, () => this.#publish(data));
       case TOPIC.members:
-        return await this.#counted(() => this.#membersInTurn(textOf(data)));
+        return await this.#counted(data.length, () => this.#membersInTurn(textOf(data)));
       default:
         throw new FlotillaError("unsupported", `this node does not support the request topic ${topic}`);
     }
   }
 
-  /** Handles a request. If `RequestLoad` refuses it, calls `onRefused` and rejects with `backpressure` instead. */
-  async #counted<Reply>(handle: () => Promise<Reply>, onRefused?: () => void): Promise<Reply> {
+  /**
+   * Calls `handle`, and counts the request in `RequestLoad` until it has finished. `length` is the length of the
+   * request's payload. If the node is overloaded, rejects with `backpressure` instead.
+   *
+   * Only subscriptions pass `onRefused`. Their refusal has the code `handler-failed`, as if `authorize` had timed
+   * out, so that clients try again later. `backpressure` would mean that the client is in too many channels.
+   */
+  async #counted<Reply>(length: number, handle: () => Promise<Reply>, onRefused?: OnRefused): Promise<Reply> {
     const { requestLoad } = this.#serving.channels;
-    if (!requestLoad.take(this.#openRequests)) {
-      onRefused?.();
-      const why = `the node is overloaded, and ${this.#openRequests} requests of this client are waiting`;
-      throw new FlotillaError("backpressure", `cannot use a channel: ${why}; await them first`);
+    const weight = weightOf(length);
+    if (!requestLoad.take(weight, this.#openWeight)) {
+      const error = new FlotillaError(
+        onRefused === undefined ? "backpressure" : "handler-failed",
+        "cannot use a channel: the node is overloaded; try again later, with fewer requests at once",
+      );
+      onRefused?.(error);
+      throw error;
     }
-    this.#openRequests++;
+    this.#openWeight += weight;
     try {
       return await handle();
     } finally {
-      this.#openRequests--;
-      requestLoad.give();
+      this.#openWeight -= weight;
+      requestLoad.give(weight);
     }
+  }
+
+  /** Handles a request to subscribe. `length` is the length of its payload. */
+  #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
+    // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
+    return this.#counted(length, () => this.subscribe(channel, presence), () => this.#unsubscribe(channel));
   }
 
   async #publish(request: string | Bytes): Promise<string> {
@@ -276,8 +295,8 @@ export class ClientChannels {
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
    * identity adds, and ends subscriptions that are no longer allowed. For `removed`, see `ClientRights.renew`.
    *
-   * If `authorize` throws or times out, closes the connection, so that the SDK reconnects and subscribes
-   * again. The SDK would not retry if only the subscription were ended.
+   * If `authorize` throws or times out, or if the node is overloaded, closes the connection, so that the SDK
+   * reconnects and subscribes again. The SDK would not retry if only the subscription were ended.
    */
   async renewed(identity: Identity, removed: Iterable<string> = []): Promise<void> {
     const earlier = [...this.#subscribed];
@@ -291,15 +310,16 @@ export class ClientChannels {
   }
 
   async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
+    if (this.#hasEnded) return;
     const revoke: OnRefused = (error) => {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (hasCode(error, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
+      if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, "authorize failed");
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
     // Other errors, such as a closed connection, leave no subscription that would have to end.
-    await this.#enter(channel, wish, revoke).catch(() => {});
+    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch(() => {});
   }
 
   /**

@@ -161,42 +161,6 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test.each(["subscribe", "publish", "members"] as const)(
-    "while 20,000 channel requests wait on a node, it refuses the %s requests of clients that flood it",
-    async (topic) => {
-      const sim = new SimCluster(3);
-      const node = await sim.node("a", { connectionChannelsMax: 10 });
-      await sim.clock.runUntil(() => node.cluster.ready);
-      const verdict = Promise.withResolvers<boolean>();
-      const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
-      const [eve, mallory] = ["eve", "mallory"].map((id) =>
-        new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), {})
-      ) as [ClientChannels, ClientChannels];
-      const data = {
-        subscribe: (channel: string) => JSON.stringify({ channel }),
-        publish: (channel: string) => encodePublish(channel, ""),
-        members: (channel: string) => channel,
-      }[topic];
-      const ask = (client: ClientChannels, count: number, channel = "room"): Promise<string>[] =>
-        Array.from(
-          { length: count },
-          () => codeOf(client.answer({ ...request(TOPIC[topic], ""), data: data(channel) })),
-        );
-      await sim.settle(mallory.subscribe("lobby"));
-      const floods = [ask(eve, 20_001), ask(mallory, 1_011), ask(mallory, 1, "lobby")];
-      await eve.answer(request(TOPIC.unsubscribe, "lobby"));
-      for (const client of [eve, mallory]) client.ended();
-      verdict.resolve(false);
-      const codes = await sim.settle(Promise.all(floods.map((flood) => Promise.all(flood))));
-      expect(codes.map((each) => each.indexOf("backpressure"))).toEqual([20_000, 1_010, 0]);
-      // The SDK takes a refused subscribe request as the end of the subscription.
-      const members = await sim.settle(node.cluster.channel("lobby").members());
-      expect(members.length).toBe(topic === "subscribe" ? 0 : 1);
-      expect(await sim.settle(Promise.all(ask(eve, 1_011)))).not.toContain("backpressure");
-      await sim.stop();
-    },
-  );
-
   test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
@@ -281,6 +245,101 @@ describe("a client", () => {
     }
     expect(stuck.closedWith?.code).toBe(4008);
     expect(alice.received.length).toBe(200);
+    await sim.stop();
+  });
+});
+
+describe("a node on which 20,000 channel requests wait", () => {
+  const PAYLOADS = {
+    subscribe: (channel: string) => JSON.stringify({ channel }),
+    publish: (channel: string) => encodePublish(channel, ""),
+    members: (channel: string) => channel,
+  };
+  const REFUSALS = { subscribe: "handler-failed", publish: "backpressure", members: "backpressure" };
+  const TOPICS = ["subscribe", "publish", "members"] as const;
+  const names = (count: number): string[] => Array.from({ length: count }, (_, index) => `room-${index}`);
+
+  /** Starts a node with 512 MB. Its `authorize` grants `lobby`, and refuses other channels in `finish()`. */
+  async function overloaded() {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { connectionChannelsMax: 10, clientBytesMax: 128_000_000 });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const verdict = Promise.withResolvers<boolean>();
+    const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
+    const client = (id: string) => {
+      const sink = node.connect(id);
+      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, {});
+      const ask = (topic: keyof typeof PAYLOADS, count: number, data = PAYLOADS[topic]("room")) =>
+        Promise.all(
+          Array.from({ length: count }, () => codeOf(channels.answer(request(TOPIC[topic], data)))),
+        );
+      return { sink, channels, ask };
+    };
+    const flood = client("flood").ask("publish", 20_000);
+    const finish = async <Result>(result: Promise<Result>): Promise<Result> => {
+      verdict.resolve(false);
+      expect(await sim.settle(flood)).not.toContain("backpressure");
+      return await sim.settle(result);
+    };
+    return { sim, node, client, finish };
+  }
+
+  test.each(TOPICS)(
+    "an overloaded node refuses the %s requests of a client that floods it",
+    async (topic) => {
+      const { sim, node, client, finish } = await overloaded();
+      const eve = client("eve");
+      await sim.settle(eve.channels.subscribe("lobby"));
+      const floods = [eve.ask(topic, 1_011), eve.ask(topic, 1, PAYLOADS[topic]("lobby"))];
+      await eve.channels.answer(request(TOPIC.unsubscribe, "other"));
+      const codes = await finish(Promise.all(floods));
+      expect(codes.map((each) => each.indexOf(REFUSALS[topic]))).toEqual([686, 0]);
+      // After a refused subscribe request, the SDK considers itself unsubscribed.
+      const members = await sim.settle(node.cluster.channel("lobby").members());
+      expect(members.length).toBe(topic === "subscribe" ? 0 : 1);
+      expect(await sim.settle(eve.ask(topic, 1_011))).not.toContain(REFUSALS[topic]);
+      await sim.stop();
+    },
+  );
+
+  test("the more clients flood a node, the fewer requests it takes from each, down to 16", async () => {
+    const { sim, client, finish } = await overloaded();
+    const floods = names(120).map((id, index) => client(id).ask("publish", index < 20 ? 1_000 : 100));
+    const taken = (await finish(Promise.all(floods))).map((codes) => codes.indexOf("backpressure"));
+    expect(taken).not.toContain(-1);
+    expect(taken.reduce((sum, count) => sum + count)).toBeLessThan(8_000);
+    expect(taken.at(-1)).toBe(16);
+    await sim.stop();
+  });
+
+  test("a long publication counts as several requests", async () => {
+    const { sim, client, finish } = await overloaded();
+    const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
+    expect(await finish(codes)).toEqual(["unauthorized", "backpressure", "backpressure"]);
+    await sim.stop();
+  });
+
+  test("the channels in a URL count as requests", async () => {
+    const { sim, client, finish } = await overloaded();
+    const eve = client("eve");
+    eve.channels.subscribeInitially([], names(1_200));
+    await sim.clock.advance(100);
+    expect(eve.sink.closedWith?.code).toBe(1011);
+    await finish(Promise.resolve());
+    await sim.stop();
+  });
+
+  test("the checks after a renewal of credentials count as requests", async () => {
+    const { sim, client, finish } = await overloaded();
+    const eve = client("eve");
+    for (const name of names(400)) void eve.ask("subscribe", 1, PAYLOADS.subscribe(name));
+    const codes: number[] = [];
+    eve.sink.close = (code) => void codes.push(code);
+    void eve.channels.renewed({});
+    await sim.clock.advance(100);
+    // The first refusal ends the checks. Thousands of refusals would block the node.
+    expect(codes).toEqual([1011]);
+    await finish(Promise.resolve());
     await sim.stop();
   });
 });

@@ -430,11 +430,18 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients without any rights fill a node's memory with requests that wait for authorize",
     file: "src/channel/request_load.ts",
-    guard: "this.#count >= NODE_REQUESTS_MAX",
-    instead: "this.#count === -1",
+    guard: "excess >= 0",
+    instead: "excess === Infinity",
     testFile: "test/channel/bad_input.test.ts",
-    testName:
-      "while 20,000 channel requests wait on a node, it refuses the publish requests of clients that flood it",
+    testName: "an overloaded node refuses the publish requests of a client that floods it",
+  },
+  {
+    harm: "an attacker with many connections fills a node's memory with requests that wait for authorize",
+    file: "src/channel/request_load.ts",
+    guard: " / 2 ** (excess / this.#halvingRequests)",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "the more clients flood a node, the fewer requests it takes from each, down to 16",
   },
   {
     harm: "clients without any rights overload a node with requests for member lists",

@@ -129,7 +129,7 @@ export class FakeCluster implements ServedCluster {
         membersJson: withoutChannels,
         list: withoutChannels,
         recentCloses: new RecentCloses(),
-        requestLoad: new RequestLoad(1_000),
+        requestLoad: new RequestLoad(1_000, Infinity),
       },
       countRejection: (kind) => void this.rejected[kind]++,
       listening: (port) => void (this.port = port),
