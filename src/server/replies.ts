@@ -19,6 +19,9 @@ interface Remembered {
   /** Resolves with the frame that contains the reply. Never rejects. */
   readonly frame: Promise<Bytes>;
   bytes: number;
+  isAnswered: boolean;
+  /** Answers the latest retry. Set only while a retry waits for `frame`. */
+  answerRetry: ((frame: Bytes) => void) | undefined;
 }
 
 /**
@@ -57,24 +60,31 @@ export class Replies {
     this.#forgetOld();
     const id = `${hex(sender)} ${number}`;
     const known = this.#replies.get(id);
-    if (known !== undefined) return known.frame;
+    if (known !== undefined) return frameForRetry(known, number);
     // Counts `ageMs` back from the earliest time at which the client can have sent the retry. The arrival time
     // would be too late, because the network can delay a retry for many seconds.
     if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
-      const why = "the node no longer knows whether it has handled the request";
-      return Promise.resolve(
-        encodeReply(number, new FlotillaError("node-lost", `cannot get a reply: ${why}`)),
-      );
+      return Promise.resolve(lost(number, "the node no longer knows whether it has handled the request"));
     }
     const frame = answer().then((data) => encodeReply(number, data));
-    const remembered = { id, at: this.#clock.now(), frame, bytes: OVERHEAD_BYTES };
+    const remembered: Remembered = {
+      id,
+      at: this.#clock.now(),
+      frame,
+      bytes: OVERHEAD_BYTES,
+      isAnswered: false,
+      answerRetry: undefined,
+    };
     this.#replies.set(id, remembered);
     this.#byAge.pushBack(remembered);
     this.#bytes += OVERHEAD_BYTES;
-    void frame.then(({ byteLength }) => {
+    void frame.then((reply) => {
+      remembered.isAnswered = true;
+      remembered.answerRetry?.(reply);
+      remembered.answerRetry = undefined;
       if (this.#replies.get(id) !== remembered) return;
-      remembered.bytes += byteLength;
-      this.#bytes += byteLength;
+      remembered.bytes += reply.byteLength;
+      this.#bytes += reply.byteLength;
       // Evicts old replies as soon as this reply's size is known. If eviction waited for the next request,
       // the replies to a burst of requests could fill gigabytes.
       this.#forgetOld();
@@ -93,4 +103,18 @@ export class Replies {
       this.#completeSince = at;
     }
   }
+}
+
+/**
+ * Returns the reply frame for a retry. Only the latest retry waits for the reply, because a client could otherwise
+ * fill the node's memory by repeating one slow request. The SDK has given up the connections of its earlier retries.
+ */
+function frameForRetry(known: Remembered, number: number): Promise<Bytes> {
+  if (known.isAnswered) return known.frame;
+  known.answerRetry?.(lost(number, "the client has sent the request again"));
+  return new Promise((resolve) => known.answerRetry = resolve);
+}
+
+function lost(number: number, why: string): Bytes {
+  return encodeReply(number, new FlotillaError("node-lost", `cannot get a reply: ${why}`));
 }

@@ -453,6 +453,15 @@ const PROTECTIONS: readonly Guard[] = [
       "a node refuses the members() calls of a client without rights at once, instead of queuing them",
   },
   {
+    harm: "clients fill a node's memory by repeating one slow request",
+    file: "src/server/replies.ts",
+    guard: "if (known.isAnswered) return known.frame;",
+    instead: "return known.frame;",
+    testFile: "test/server/sdk_clients.test.ts",
+    testName:
+      "only the latest retry of a request waits for the reply, so that retries cannot fill a node's memory",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
@@ -573,7 +582,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a node does not recognize a repeated request",
     file: "src/server/replies.ts",
-    guard: "if (known !== undefined) return known.frame;",
+    guard: "if (known !== undefined) return frameForRetry(known, number);",
     instead: "",
     testFile: "test/server/sdk_clients.test.ts",
     testName:

@@ -5,6 +5,7 @@ import {
   encodeCredit,
   encodeMessage,
   encodeReply,
+  type ReplyFrame,
   type RequestFrame,
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
@@ -241,6 +242,32 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
   await clock.advance(60_000);
   expect(await ask(2, 62_000)).toBe("node-lost");
   expect(handled).toBe(1);
+});
+
+test("only the latest retry of a request waits for the reply, so that retries cannot fill a node's memory", async () => {
+  const clock = new SimClock();
+  const replies = new Replies(clock);
+  const sender = new Uint8Array(12);
+  const request: RequestFrame = { kind: "request", number: 1, ageMs: 0, sender, topic: 1, data: "" };
+  const answer = Promise.withResolvers<string>();
+  const results: unknown[] = [];
+  const ask = async (name: string): Promise<void> => {
+    const { data } = decodeToClient(await replies.to(request, 0, () => answer.promise)) as ReplyFrame;
+    results.push(`${name}: ${data instanceof FlotillaError ? data.code : data}`);
+  };
+  const asked = ["original", "first retry", "second retry"].map(ask);
+  await clock.advance(1);
+  expect(results.splice(0)).toEqual(["first retry: node-lost"]);
+  answer.resolve("done");
+  await Promise.all([...asked, ask("third retry")]);
+  await Promise.all([ask("late retry"), ask("later retry")]);
+  expect(results.sort()).toEqual([
+    "late retry: done",
+    "later retry: done",
+    "original: done",
+    "second retry: node-lost",
+    "third retry: done",
+  ]);
 });
 
 test("a client without the SDK gets no hello frame, and its binary messages are not decoded", async () => {
