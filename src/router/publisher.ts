@@ -19,7 +19,8 @@ import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts"
 import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
-import { type Clock, sleep } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
@@ -51,7 +52,12 @@ const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
 /** The maximum number of unanswered publications per node. Further ones are not sent to that node. */
 const UNANSWERED_MAX = 10_000;
-/** How often a waiting publication checks whether the memory budget for clients has room again, in ms. */
+/**
+ * Once this many copies have gone to outboxes in one turn of the event loop, further publications wait. Otherwise, a
+ * burst of short publications in a large channel would block the node for many seconds.
+ */
+const TURN_COPIES = 40_000;
+/** How often a waiting publication checks whether it can continue, in ms. */
 const PAUSE_MS = 1;
 
 /**
@@ -83,6 +89,16 @@ type ResolvedAddress = { readonly audience: string; readonly except: string; rea
 /** A connection of this node that gets a message. */
 export type Recipient = Pick<LocalConnection, "connectionId" | "outbox">;
 
+/** Passes a message to its recipients. Returns undefined if the message has to wait and be attempted again. */
+type Attempt = () => Published | undefined;
+
+interface Queued {
+  readonly attempt: Attempt;
+  /** How many bytes the message counts towards `waitingBytesMax`. */
+  readonly bytes: number;
+  readonly resolve: (result: Published) => void;
+}
+
 export interface PublisherContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   /** Returns this node's own connections that belong to an audience. */
@@ -106,15 +122,14 @@ export class Publisher implements LinkService {
   /** The sessions of peers that are suspected to be down. A publication does not wait for these peers. */
   readonly #suspects = new Set<Session>();
   readonly #writer = new ByteWriter();
-  /**
-   * Resolves when the last queued publication has been handled. Undefined if none is queued. Publications are
-   * queued while the memory budget for clients is used up.
-   */
-  #passing: Promise<Published> | undefined;
+  /** The publications that wait for memory or for the next turn of the event loop, oldest first. */
+  readonly #queue = new Deque<Queued>();
   /** Limits the total size of the queued publications. */
   readonly #waiting: ByteBudget;
   readonly #origin: number;
   #lastNumber = 0;
+  /** How many copies of publications this node has passed to outboxes in the current turn. */
+  #turnCopies = 0;
   #stopped = false;
 
   /** Registers the publisher with the links. Must run before the links start. */
@@ -247,7 +262,7 @@ export class Publisher implements LinkService {
     }
     // `frame` may be a view of a much larger packet. If the publication has to wait, a copy lets that packet
     // be freed.
-    const payload = this.#passing === undefined ? frame : compactBytes(frame);
+    const payload = this.#queue.size === 0 ? frame : compactBytes(frame);
     const reader = new ByteReader(payload, "a publication");
     const form = reader.byte();
     if (lane !== MESSAGES || form > 1) throw reader.malformed(`has the form ${form} on lane ${lane}`);
@@ -296,45 +311,60 @@ export class Publisher implements LinkService {
 
   /**
    * Queues a message for its recipients on this node, and returns how many of their outboxes accepted it.
-   * Returns a promise if the message has to wait for memory or behind an earlier message. Drops the message
-   * if too many bytes are already waiting.
+   * Returns a promise if the message has to wait for memory, for the next turn or behind an earlier message.
+   * Drops the message if too many bytes are already waiting.
    */
   #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
-    const bytes = copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
-    const deadline = this.#context.clock.now() + remainingMs;
-    const pass = (): Published | Promise<Published> => this.#pass(copies, deadline);
-    if (this.#passing !== undefined && !this.#waiting.take(bytes)) return UNCONFIRMED;
-    const accepted = this.#passing?.then(pass).finally(() => this.#waiting.give(bytes)) ?? pass();
-    if (!(accepted instanceof Promise)) return accepted;
-    this.#passing = accepted;
-    void accepted.then(() => {
-      if (this.#passing === accepted) this.#passing = undefined;
+    const attempt = this.#attemptFor(copies, this.#context.clock.now() + remainingMs);
+    const isFirst = this.#queue.size === 0;
+    const result = isFirst ? attempt() : undefined;
+    if (result !== undefined) return result;
+    const bytes = isFirst ? 0 : copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
+    if (!this.#waiting.take(bytes)) return UNCONFIRMED;
+    if (isFirst) this.#resumeLater();
+    return new Promise((resolve) => this.#queue.pushBack({ attempt, bytes, resolve }));
+  }
+
+  /** Passes on the queued messages in one loop, so that each socket can send them in one write. */
+  #resumeLater(): void {
+    this.#context.clock.timer(PAUSE_MS, () => {
+      for (let first = this.#queue.front(); first !== undefined; first = this.#queue.front()) {
+        const result = first.attempt();
+        if (result === undefined) return this.#resumeLater();
+        this.#queue.popFront();
+        this.#waiting.give(first.bytes);
+        first.resolve(result);
+      }
     });
-    return accepted;
   }
 
   /**
-   * Queues a message in the recipients' outboxes. If the memory budget for clients is used up, waits for free
-   * memory until `deadline`.
+   * Returns a function that queues a message in the recipients' outboxes. If the memory budget for clients is used
+   * up, the message waits for free memory until `deadline`.
    *
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.
    */
-  #pass(copies: Copies, deadline: number): Published | Promise<Published> {
+  #attemptFor(copies: Copies, deadline: number): Attempt {
     const { clock, memory, recipients, heard } = this.#context;
     const { audience, except, head } = copies.to;
-    heard?.(audience, copies.data, head);
     // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
     // clients.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     const tally = new Tally();
-    const passOn = (connections: Iterable<Recipient>): Published | Promise<Published> => {
-      const remainingMs = deadline - clock.now();
+    let remaining: Recipient[] | undefined;
+    return () => {
+      if (this.#turnCopies >= TURN_COPIES) return undefined;
+      if (remaining === undefined) heard?.(audience, copies.data, head);
+      const isLate = clock.now() >= deadline;
       let waiting: Recipient[] | undefined;
-      for (const connection of connections) {
+      // Retries only the remaining connections. If the audience were looked up again, a client that has
+      // reconnected in the meantime could get the message twice.
+      for (const connection of remaining ?? recipients(audience)) {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
-        if (waiting === undefined && (memory.makeRoom(copyBytes) || remainingMs <= 0)) {
+        if (waiting === undefined && (memory.makeRoom(copyBytes) || isLate)) {
+          if (this.#turnCopies++ === 0) this.#resetAfterTurn();
           tally.accepted++;
           const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
@@ -342,12 +372,13 @@ export class Publisher implements LinkService {
           outbox.sendOnce(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
         } else (waiting ??= []).push(connection);
       }
-      // Retries only the remaining connections. If the audience were looked up again, a client that has
-      // reconnected in the meantime could get the message twice.
-      if (waiting !== undefined) return sleep(clock, PAUSE_MS).then(() => passOn(waiting));
-      return { connections: tally.accepted, unknown: tally.unknown };
+      remaining = waiting;
+      return waiting === undefined ? { connections: tally.accepted, unknown: tally.unknown } : undefined;
     };
-    return passOn(recipients(audience));
+  }
+
+  #resetAfterTurn(): void {
+    this.#context.clock.timer(0, () => void (this.#turnCopies = 0));
   }
 }
 
@@ -357,7 +388,7 @@ function refusal(code: "not-running" | "aborted" | "too-large", why: string): Fl
 
 /**
  * Counts the outcomes of one message. A slow client's outbox may keep the callback `done` for a long time.
- * The callback is defined in this class because a closure in `#pass` would keep the message's whole packet in
+ * The callback is defined in this class because a closure in `#attemptFor` would keep the message's whole packet in
  * memory during that time.
  */
 class Tally {

@@ -231,6 +231,27 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test.each(["a", "b"])(
+    "a node spreads a burst of publications in a large channel over several turns, in order (publisher on %s)",
+    async (nodeId) => {
+      const sim = new SimCluster(3);
+      const [a, b] = [await sim.node("a"), await sim.node("b")];
+      await sim.whole();
+      const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+      const sinks = ids.map((id) => a.connect(id));
+      await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room").add(id))));
+      const room = (nodeId === "a" ? a : b).cluster.channel("room");
+      const texts = Array.from({ length: 100 }, (_, index) => `${index}`);
+      const results = Promise.all(texts.map((text) => room.publish(text)));
+      const { received } = sinks.at(-1) as FakeSink;
+      await sim.clock.runUntil(() => received.length > 0);
+      expect(received.length).toBe(40);
+      expect(await sim.settle(results)).toEqual(texts.map(() => ({ connections: 1_000, unknown: 0 })));
+      expect(received).toEqual(texts);
+      await sim.stop();
+    },
+  );
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -462,6 +462,15 @@ const PROTECTIONS: readonly Guard[] = [
       "only the latest retry of a request waits for the reply, so that retries cannot fill a node's memory",
   },
   {
+    harm: "a client blocks a node with a burst of short publications in a large channel",
+    file: "src/router/publisher.ts",
+    guard: "if (this.#turnCopies >= TURN_COPIES) return undefined;",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a node spreads a burst of publications in a large channel over several turns, in order (publisher on a)",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
