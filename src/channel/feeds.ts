@@ -1,4 +1,4 @@
-import { encodePresence } from "../client_protocol.ts";
+import { encodeMissed, encodePresence } from "../client_protocol.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -11,9 +11,18 @@ import type { ChannelPresence } from "./audiences.ts";
  * After sending this many presence frames, the node yields to the event loop before it serves more clients.
  */
 const TURN_FRAMES = 10_000;
+/**
+ * How many bytes of events a watcher may fall behind. Checked each time this many bytes have been appended, so
+ * a channel keeps at most twice as many. Clients can join and leave faster than a node can tell all watchers.
+ */
+const LAG_BYTES_MAX = 8_388_608;
+/** The memory that an event takes in addition to its frame. */
+const EVENT_OVERHEAD_BYTES = 256;
 
 /** A position in the linked list of a channel's events. `event` is undefined at the end of the list. */
 interface Position {
+  /** The total size of all earlier events, in bytes. */
+  readonly offset: number;
   event?: { readonly frame: Bytes; readonly next: Position };
 }
 
@@ -57,7 +66,7 @@ export class Feeds {
       watchers: new Map(),
       upToDate: new Set(),
       stop: presence.watch((event, member) => this.#append(feed, encodePresence(name, event, member))),
-      end: {},
+      end: { offset: 0 },
     };
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
@@ -73,6 +82,8 @@ export class Feeds {
     const { feed } = watcher;
     feed.watchers.delete(sink);
     feed.upToDate.delete(watcher);
+    // A `#fanOut` job may still refer to the watcher, whose position would keep all later events in memory.
+    watcher.position = { offset: 0 };
     if (feed.watchers.size > 0) return;
     feed.stop();
     this.#feeds.delete(name);
@@ -92,9 +103,11 @@ export class Feeds {
   }
 
   #append(feed: Feed, frame: Bytes): void {
-    const next = {};
+    const { offset } = feed.end;
+    const next = { offset: offset + frame.byteLength + EVENT_OVERHEAD_BYTES };
     feed.end.event = { frame, next };
     feed.end = next;
+    if (next.offset % LAG_BYTES_MAX < offset % LAG_BYTES_MAX) skipAhead(feed);
     if (feed.upToDate.size === 0) return;
     const job = this.#fanOut(feed, [...feed.upToDate]);
     feed.upToDate.clear();
@@ -121,5 +134,13 @@ export class Feeds {
       this.#send(watcher.outbox, frame);
     }
     return frames;
+  }
+}
+
+/** Replaces the pending events of each watcher that is too far behind with one `missed` frame. */
+function skipAhead({ watchers, end }: Feed): void {
+  const missed = { offset: end.offset, event: { frame: encodeMissed(), next: end } };
+  for (const watcher of watchers.values()) {
+    if (end.offset - watcher.position.offset > LAG_BYTES_MAX) watcher.position = missed;
   }
 }

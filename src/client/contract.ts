@@ -278,7 +278,7 @@ export interface ClientChannel {
    * channel's history and members.
    *
    * Also called if a connected client may have missed events. This happens when two nodes lose contact, or
-   * when a node drops a `join` or `leave` event for a slow client.
+   * when a node drops `join` or `leave` events because the client or the node cannot keep up.
    *
    * `recovered` is always false in this version: missed messages are not replayed.
    */

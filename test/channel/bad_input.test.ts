@@ -1,8 +1,16 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
 import { connect, silentLogger } from "../../mod.ts";
+import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
-import { encodePublish, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import {
+  decodeToClient,
+  encodePublish,
+  type Member,
+  type RequestFrame,
+  TOPIC,
+} from "../../src/client_protocol.ts";
+import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -363,6 +371,34 @@ describe("a node on which 20,000 channel requests wait", () => {
     await finish(Promise.resolve());
     await sim.stop();
   });
+});
+
+test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
+  const clock = new SimClock();
+  const received: string[] = [];
+  const feeds = new Feeds(clock, (_outbox, bytes) => {
+    const frame = decodeToClient(bytes);
+    received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
+  });
+  let emit: (event: "join", member: Member) => void = () => {};
+  const watch = (listener: typeof emit) => {
+    emit = listener;
+    return () => {};
+  };
+  feeds.add("room", { members: () => [], watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
+  const burst = async (count: number): Promise<string[]> => {
+    const ids = Array.from({ length: count }, (_, index) => `${index}`);
+    for (const connectionId of ids) {
+      emit("join", { connectionId, userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 });
+    }
+    await clock.advance(1);
+    return ids;
+  };
+  const few = await burst(5_000);
+  expect(received.splice(0)).toEqual(few);
+  const many = await burst(20_000);
+  expect(received.length).toBeLessThan(13_000);
+  expect(received).toEqual(["missed", ...many.slice(many.length - received.length + 1)]);
 });
 
 test("encodePublish() writes the format of the message, the length of the channel's name, the name, and the message", () => {

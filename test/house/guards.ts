@@ -471,6 +471,15 @@ const PROTECTIONS: readonly Guard[] = [
       "a node spreads a burst of publications in a large channel over several turns, in order (publisher on a)",
   },
   {
+    harm: "clients that keep joining and leaving a large channel fill a node's memory with waiting events",
+    file: "src/channel/feeds.ts",
+    guard: "watcher.position = missed;",
+    instead: "continue;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
