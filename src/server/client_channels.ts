@@ -18,10 +18,10 @@ import type { Identity, RouteOptions, Serving } from "./serving.ts";
  */
 const REQUEST_CHARACTERS_MAX = 4_096;
 /**
- * How many channels of a URL are subscribed immediately. Further channels are paced, because one URL can name
- * thousands, and `messagesPerSecond` does not apply to them.
+ * How many channels of a URL, or of a client that renews its credentials, are checked immediately. Further
+ * channels are paced, because there can be thousands, and `messagesPerSecond` does not apply to them.
  */
-const UNPACED_URL_CHANNELS = 16;
+const UNPACED_CHANNELS = 16;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -90,19 +90,32 @@ export class ClientChannels {
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
     for (const channel of inIdentity) void this.#closeIfFailed(this.subscribe(channel));
-    for (const channel of inUrl.slice(0, UNPACED_URL_CHANNELS)) {
-      void this.#closeIfFailed(this.#subscribeCounted(channel));
-    }
-    const rest = inUrl.slice(UNPACED_URL_CHANNELS);
-    if (rest.length > 0) this.#serving.channels.paceSubscriptions(this.#subscribeEach(rest));
+    void this.#paced(inUrl, (channel) => this.#closeIfFailed(this.#subscribeCounted(channel)));
   }
 
-  *#subscribeEach(channels: readonly string[]): Job {
+  /**
+   * Calls `start` for each channel, spread over turns of the event loop, and waits for all results. Skips the
+   * remaining channels once the client has ended. `start` must not reject.
+   */
+  async #paced<Item>(channels: readonly Item[], start: (channel: Item) => Promise<void>): Promise<void> {
+    const results = channels.slice(0, UNPACED_CHANNELS).map(start);
+    const rest = channels.slice(UNPACED_CHANNELS);
+    if (rest.length > 0) {
+      await new Promise<void>((resolve) => {
+        const job = this.#startEach(rest, (channel) => void results.push(start(channel)), resolve);
+        this.#serving.channels.paceSubscriptions(job);
+      });
+    }
+    await Promise.all(results);
+  }
+
+  *#startEach<Item>(channels: readonly Item[], start: (channel: Item) => void, done: () => void): Job {
     for (const channel of channels) {
-      if (this.#hasEnded) return;
-      void this.#closeIfFailed(this.#subscribeCounted(channel));
+      if (this.#hasEnded) break;
+      start(channel);
       yield 1;
     }
+    done();
   }
 
   async #closeIfFailed(subscription: Promise<void>): Promise<void> {
@@ -305,7 +318,7 @@ export class ClientChannels {
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
-      await Promise.all(wishes.map(([channel, wish]) => this.#enterOrRevoke(channel, wish)));
+      await this.#paced(wishes, ([channel, wish]) => this.#enterOrRevoke(channel, wish));
     }
   }
 

@@ -260,6 +260,23 @@ describe("a client", () => {
     },
   );
 
+  test("after a renewal of credentials, a node checks a client's 1,000 channels over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    let checks = 0;
+    const authorize = (): boolean => ++checks <= 1_000;
+    const channels = new ClientChannels(node.cluster.serving, authorize, "eve", node.connect("eve"), {});
+    await sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => channels.subscribe(`${index}`))),
+    );
+    const renewed = channels.renewed({});
+    await sim.clock.runUntil(() => checks > 1_000);
+    expect(checks).toBeLessThan(1_200);
+    await sim.settle(renewed);
+    expect([checks, await sim.settle(node.cluster.channel("999").members())]).toEqual([2_000, []]);
+    await sim.stop();
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

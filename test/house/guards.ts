@@ -480,6 +480,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
   },
   {
+    harm: "clients with many channels block a node by renewing their credentials",
+    file: "src/server/client_channels.ts",
+    guard: "const UNPACED_CHANNELS = 16;",
+    instead: "const UNPACED_CHANNELS = Infinity;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "after a renewal of credentials, a node checks a client's 1,000 channels over several turns",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
