@@ -340,7 +340,7 @@ export class Publisher implements LinkService {
 
   /**
    * Returns a function that queues a message in the recipients' outboxes. If the memory budget for clients is used
-   * up, the message waits for free memory until `deadline`.
+   * up, or if the current turn has had its `TURN_COPIES`, the message waits until `deadline` at most.
    *
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.
@@ -354,9 +354,11 @@ export class Publisher implements LinkService {
     const tally = new Tally();
     let remaining: Recipient[] | undefined;
     return () => {
-      if (this.#turnCopies >= TURN_COPIES) return undefined;
-      if (remaining === undefined) heard?.(audience, copies.data, head);
       const isLate = clock.now() >= deadline;
+      if (this.#turnCopies >= TURN_COPIES) {
+        return isLate ? { connections: tally.accepted, unknown: 1 } : undefined;
+      }
+      if (remaining === undefined) heard?.(audience, copies.data, head);
       let waiting: Recipient[] | undefined;
       // Retries only the remaining connections. If the audience were looked up again, a client that has
       // reconnected in the meantime could get the message twice.

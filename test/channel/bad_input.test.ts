@@ -260,6 +260,19 @@ describe("a client", () => {
     },
   );
 
+  test("a node drops the rest of a burst of publications at their deadline, so that later ones need not wait", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+    for (const id of ids) node.connect(id);
+    const room = node.cluster.channel("room");
+    await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+    const burst = Array.from({ length: 200 }, () => room.publish("flood", { timeoutMs: 1 }));
+    const results = await sim.settle(Promise.all([...burst, room.publish("later")]));
+    expect(results.slice(-2)).toEqual([{ connections: 0, unknown: 1 }, { connections: 1_000, unknown: 0 }]);
+    await sim.stop();
+  });
+
   test("after a renewal of credentials, a node checks a client's 1,000 channels over several turns", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");

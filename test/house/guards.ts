@@ -464,8 +464,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client blocks a node with a burst of short publications in a large channel",
     file: "src/router/publisher.ts",
-    guard: "if (this.#turnCopies >= TURN_COPIES) return undefined;",
-    instead: "",
+    guard: "this.#turnCopies >= TURN_COPIES",
+    instead: "this.#turnCopies === -1",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "a node spreads a burst of publications in a large channel over several turns, in order (publisher on a)",
