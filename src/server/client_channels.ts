@@ -167,6 +167,7 @@ export class ClientChannels {
     const { requestLoad } = this.#serving.channels;
     const weight = weightOf(length);
     if (!requestLoad.take(weight, this.#openWeight)) {
+      this.#serving.countRejection("too-many");
       const error = new FlotillaError(
         onRefused === undefined ? "backpressure" : "handler-failed",
         "cannot use a channel: the node is overloaded; try again later, with fewer requests at once",

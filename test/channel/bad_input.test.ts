@@ -372,9 +372,10 @@ describe("a node on which 20,000 channel requests wait", () => {
   });
 
   test("a long publication counts as several requests", async () => {
-    const { sim, client, finish } = await overloaded();
+    const { sim, node, client, finish } = await overloaded();
     const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
     expect(await finish(codes)).toEqual(["unauthorized", "backpressure", "backpressure"]);
+    expect(node.cluster.stats().rejected["too-many"]).toBe(2);
     await sim.stop();
   });
 
