@@ -1,4 +1,5 @@
 import { checkChannelName } from "../channel/contract.ts";
+import { weightOf } from "../channel/request_load.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -17,10 +18,10 @@ import type { Identity, RouteOptions, Serving } from "./serving.ts";
  */
 const REQUEST_CHARACTERS_MAX = 4_096;
 /**
- * How many channels of a URL are subscribed immediately. Further channels are paced, because one URL can name
- * thousands, and `messagesPerSecond` does not apply to them.
+ * How many channels of a URL, or of a client that renews its credentials, are checked immediately. Further
+ * channels are paced, because there can be thousands, and `messagesPerSecond` does not apply to them.
  */
-const UNPACED_URL_CHANNELS = 16;
+const UNPACED_CHANNELS = 16;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -61,8 +62,8 @@ export class ClientChannels {
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
   #leaves: RecentLeaves | undefined;
-  /** The number of this client's unanswered requests. */
-  #openRequests = 0;
+  /** The total weight of this client's unanswered requests: see `weightOf()`. */
+  #openWeight = 0;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -88,31 +89,50 @@ export class ClientChannels {
    * fails.
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
-    for (const channel of [...inIdentity, ...inUrl.slice(0, UNPACED_URL_CHANNELS)]) {
-      void this.#subscribeOrClose(channel);
-    }
-    const rest = inUrl.slice(UNPACED_URL_CHANNELS);
-    if (rest.length > 0) this.#serving.channels.paceSubscriptions(this.#subscribeEach(rest));
+    for (const channel of inIdentity) void this.#closeIfFailed(this.subscribe(channel));
+    void this.#paced(inUrl, (channel) => this.#closeIfFailed(this.#subscribeCounted(channel)));
   }
 
-  *#subscribeEach(channels: readonly string[]): Job {
+  /**
+   * Calls `start` for each channel, spread over turns of the event loop, and waits for all results. Skips the
+   * remaining channels once the client has ended. `start` must not reject.
+   */
+  async #paced<Item>(channels: readonly Item[], start: (channel: Item) => Promise<void>): Promise<void> {
+    const results = channels.slice(0, UNPACED_CHANNELS).map(start);
+    const rest = channels.slice(UNPACED_CHANNELS);
+    if (rest.length > 0) {
+      await new Promise<void>((resolve) => {
+        const job = this.#startEach(rest, (channel) => void results.push(start(channel)), resolve);
+        this.#serving.channels.paceSubscriptions(job);
+      });
+    }
+    await Promise.all(results);
+  }
+
+  *#startEach<Item>(channels: readonly Item[], start: (channel: Item) => void, done: () => void): Job {
     for (const channel of channels) {
-      if (this.#hasEnded) return;
-      void this.#subscribeOrClose(channel);
+      if (this.#hasEnded) break;
+      start(channel);
       yield 1;
     }
+    done();
   }
 
-  async #subscribeOrClose(channel: string): Promise<void> {
+  async #closeIfFailed(subscription: Promise<void>): Promise<void> {
     try {
-      await this.subscribe(channel);
+      await subscription;
     } catch (thrown) {
       if (this.#hasEnded) return;
-      this.ended();
       const { code, message } = asChannelError(thrown);
-      if (code === "closed" || code === "not-running") return;
-      this.#sink.close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
+      if (code === "closed" || code === "not-running") return this.ended();
+      this.#close(code === "handler-failed" ? CLOSE.internal : CLOSE.unauthorized, message);
     }
+  }
+
+  /** Closes the socket, and starts no further checks while it is closing. */
+  #close(code: number, reason: string): void {
+    this.ended();
+    this.#sink.close(code, reason);
   }
 
   /** Handles an SDK client's channel request. Rejects with the error to send to the client. */
@@ -121,40 +141,53 @@ export class ClientChannels {
       case TOPIC.subscribe: {
         const { channel, presence } = JSON.parse(textOf(data)) as { channel: string; presence?: boolean };
         checkChannelName(channel);
-        // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
-        await this.#counted(
-          () => this.subscribe(channel, presence === true),
-          () => this.#unsubscribe(channel),
-        );
+        await this.#subscribeCounted(channel, presence === true, data.length);
         return "";
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
         return "";
       case TOPIC.publish:
-        return await this.#counted(() => this.#publish(data));
+        return await this.#counted(data.length, () => this.#publish(data));
       case TOPIC.members:
-        return await this.#counted(() => this.#membersInTurn(textOf(data)));
+        return await this.#counted(data.length, () => this.#membersInTurn(textOf(data)));
       default:
         throw new FlotillaError("unsupported", `this node does not support the request topic ${topic}`);
     }
   }
 
-  /** Handles a request. If `RequestLoad` refuses it, calls `onRefused` and rejects with `backpressure` instead. */
-  async #counted<Reply>(handle: () => Promise<Reply>, onRefused?: () => void): Promise<Reply> {
+  /**
+   * Calls `handle`, and counts the request in `RequestLoad` until it has finished. `length` is the length of the
+   * request's payload. If the node is overloaded, rejects with `backpressure` instead.
+   *
+   * Only subscriptions pass `onRefused`. Their refusal has the code `handler-failed`, as if `authorize` had timed
+   * out, so that clients try again later. `backpressure` would mean that the client is in too many channels.
+   */
+  async #counted<Reply>(length: number, handle: () => Promise<Reply>, onRefused?: OnRefused): Promise<Reply> {
     const { requestLoad } = this.#serving.channels;
-    if (!requestLoad.take(this.#openRequests)) {
-      onRefused?.();
-      const why = `the node is overloaded, and ${this.#openRequests} requests of this client are waiting`;
-      throw new FlotillaError("backpressure", `cannot use a channel: ${why}; await them first`);
+    const weight = weightOf(length);
+    if (!requestLoad.take(weight, this.#openWeight)) {
+      this.#serving.countRejection("too-many");
+      const error = new FlotillaError(
+        onRefused === undefined ? "backpressure" : "handler-failed",
+        "cannot use a channel: the node is overloaded; try again later, with fewer requests at once",
+      );
+      onRefused?.(error);
+      throw error;
     }
-    this.#openRequests++;
+    this.#openWeight += weight;
     try {
       return await handle();
     } finally {
-      this.#openRequests--;
-      requestLoad.give();
+      this.#openWeight -= weight;
+      requestLoad.give(weight);
     }
+  }
+
+  /** Handles a request to subscribe. `length` is the length of its payload. */
+  #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
+    // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
+    return this.#counted(length, () => this.subscribe(channel, presence), () => this.#unsubscribe(channel));
   }
 
   async #publish(request: string | Bytes): Promise<string> {
@@ -178,16 +211,22 @@ export class ClientChannels {
    * per turn of the event loop. A reply may have megabytes, so answering a burst of requests at once would
    * block the node and fill its memory.
    */
-  #membersInTurn(channel: string): Promise<string> {
+  async #membersInTurn(channel: string): Promise<string> {
+    const checkRight = async (): Promise<void> => {
+      if (!this.#hasEnded) await this.#rights.check("presence", channel);
+    };
+    // Keeps clients without rights out of the queue. A request that has to wait is checked again in its turn.
+    await checkRight();
     const listings = this.#listings ??= new Map<string, Promise<void>>();
-    const list = listings.get(channel)?.then(() => this.#members(channel)) ?? this.#members(channel);
+    const members = (): Promise<string> => this.#members(channel);
+    const list = listings.get(channel)?.then(checkRight).then(members) ?? members();
     const pause = async (): Promise<void> => {
       if (!this.#hasEnded) await sleep(this.#serving.clock, 0);
       if (listings.get(channel) === done) listings.delete(channel);
     };
     const done = list.then(pause, pause);
     listings.set(channel, done);
-    return list;
+    return await list;
   }
 
   async #members(channel: string): Promise<string> {
@@ -199,7 +238,6 @@ export class ClientChannels {
       );
     };
     checkConnected();
-    await this.#rights.check("presence", channel);
     return await this.#serving.channels.membersJson(channel, this.#sink, checkConnected);
   }
 
@@ -271,8 +309,8 @@ export class ClientChannels {
    * Must be called when the client has new credentials. Subscribes the client to the channels that the new
    * identity adds, and ends subscriptions that are no longer allowed. For `removed`, see `ClientRights.renew`.
    *
-   * If `authorize` throws or times out, closes the connection, so that the SDK reconnects and subscribes
-   * again. The SDK would not retry if only the subscription were ended.
+   * If `authorize` throws or times out, or if the node is overloaded, closes the connection, so that the SDK
+   * reconnects and subscribes again. The SDK would not retry if only the subscription were ended.
    */
   async renewed(identity: Identity, removed: Iterable<string> = []): Promise<void> {
     const earlier = [...this.#subscribed];
@@ -281,20 +319,21 @@ export class ClientChannels {
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
-      await Promise.all(wishes.map(([channel, wish]) => this.#enterOrRevoke(channel, wish)));
+      await this.#paced(wishes, ([channel, wish]) => this.#enterOrRevoke(channel, wish));
     }
   }
 
   async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
+    if (this.#hasEnded) return;
     const revoke: OnRefused = (error) => {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (hasCode(error, "handler-failed")) this.#sink.close(CLOSE.internal, "authorize failed");
+      if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, "authorize failed");
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
     // Other errors, such as a closed connection, leave no subscription that would have to end.
-    await this.#enter(channel, wish, revoke).catch(() => {});
+    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch(() => {});
   }
 
   /**

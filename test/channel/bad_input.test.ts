@@ -1,8 +1,16 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
 import { connect, silentLogger } from "../../mod.ts";
+import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
-import { encodePublish, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import {
+  decodeToClient,
+  encodePublish,
+  type Member,
+  type RequestFrame,
+  TOPIC,
+} from "../../src/client_protocol.ts";
+import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -161,41 +169,18 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test.each(["subscribe", "publish", "members"] as const)(
-    "while 20,000 channel requests wait on a node, it refuses the %s requests of clients that flood it",
-    async (topic) => {
-      const sim = new SimCluster(3);
-      const node = await sim.node("a", { connectionChannelsMax: 10 });
-      await sim.clock.runUntil(() => node.cluster.ready);
-      const verdict = Promise.withResolvers<boolean>();
-      const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
-      const [eve, mallory] = ["eve", "mallory"].map((id) =>
-        new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), {})
-      ) as [ClientChannels, ClientChannels];
-      const data = {
-        subscribe: (channel: string) => JSON.stringify({ channel }),
-        publish: (channel: string) => encodePublish(channel, ""),
-        members: (channel: string) => channel,
-      }[topic];
-      const ask = (client: ClientChannels, count: number, channel = "room"): Promise<string>[] =>
-        Array.from(
-          { length: count },
-          () => codeOf(client.answer({ ...request(TOPIC[topic], ""), data: data(channel) })),
-        );
-      await sim.settle(mallory.subscribe("lobby"));
-      const floods = [ask(eve, 20_001), ask(mallory, 1_011), ask(mallory, 1, "lobby")];
-      await eve.answer(request(TOPIC.unsubscribe, "lobby"));
-      for (const client of [eve, mallory]) client.ended();
-      verdict.resolve(false);
-      const codes = await sim.settle(Promise.all(floods.map((flood) => Promise.all(flood))));
-      expect(codes.map((each) => each.indexOf("backpressure"))).toEqual([20_000, 1_010, 0]);
-      // The SDK takes a refused subscribe request as the end of the subscription.
-      const members = await sim.settle(node.cluster.channel("lobby").members());
-      expect(members.length).toBe(topic === "subscribe" ? 0 : 1);
-      expect(await sim.settle(Promise.all(ask(eve, 1_011)))).not.toContain("backpressure");
-      await sim.stop();
-    },
-  );
+  test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const channels = new ClientChannels(node.cluster.serving, () => false, "eve", node.connect("eve"), {});
+    const codes: string[] = [];
+    for (let count = 0; count < 100; count++) {
+      void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
+    }
+    await sim.clock.runUntil(() => codes.length > 0);
+    expect(codes).toEqual(Array(100).fill("unauthorized"));
+    await sim.stop();
+  });
 
   test.each(["on", "off"])(
     "if all clients of a room call members() at once, the node answers only a few per turn of the event loop (presence: %s)",
@@ -254,6 +239,57 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test.each(["a", "b"])(
+    "a node spreads a burst of publications in a large channel over several turns, in order (publisher on %s)",
+    async (nodeId) => {
+      const sim = new SimCluster(3);
+      const [a, b] = [await sim.node("a"), await sim.node("b")];
+      await sim.whole();
+      const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+      const sinks = ids.map((id) => a.connect(id));
+      await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room").add(id))));
+      const room = (nodeId === "a" ? a : b).cluster.channel("room");
+      const texts = Array.from({ length: 100 }, (_, index) => `${index}`);
+      const results = Promise.all(texts.map((text) => room.publish(text)));
+      const { received } = sinks.at(-1) as FakeSink;
+      await sim.clock.runUntil(() => received.length > 0);
+      expect(received.length).toBe(40);
+      expect(await sim.settle(results)).toEqual(texts.map(() => ({ connections: 1_000, unknown: 0 })));
+      expect(received).toEqual(texts);
+      await sim.stop();
+    },
+  );
+
+  test("a node drops the rest of a burst of publications at their deadline, so that later ones need not wait", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+    for (const id of ids) node.connect(id);
+    const room = node.cluster.channel("room");
+    await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+    const burst = Array.from({ length: 200 }, () => room.publish("flood", { timeoutMs: 1 }));
+    const results = await sim.settle(Promise.all([...burst, room.publish("later")]));
+    expect(results.slice(-2)).toEqual([{ connections: 0, unknown: 1 }, { connections: 1_000, unknown: 0 }]);
+    await sim.stop();
+  });
+
+  test("after a renewal of credentials, a node checks a client's 1,000 channels over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    let checks = 0;
+    const authorize = (): boolean => ++checks <= 1_000;
+    const channels = new ClientChannels(node.cluster.serving, authorize, "eve", node.connect("eve"), {});
+    await sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => channels.subscribe(`${index}`))),
+    );
+    const renewed = channels.renewed({});
+    await sim.clock.runUntil(() => checks > 1_000);
+    expect(checks).toBeLessThan(1_200);
+    await sim.settle(renewed);
+    expect([checks, await sim.settle(node.cluster.channel("999").members())]).toEqual([2_000, []]);
+    await sim.stop();
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
@@ -270,6 +306,130 @@ describe("a client", () => {
     expect(alice.received.length).toBe(200);
     await sim.stop();
   });
+});
+
+describe("a node on which 20,000 channel requests wait", () => {
+  const PAYLOADS = {
+    subscribe: (channel: string) => JSON.stringify({ channel }),
+    publish: (channel: string) => encodePublish(channel, ""),
+    members: (channel: string) => channel,
+  };
+  const REFUSALS = { subscribe: "handler-failed", publish: "backpressure", members: "backpressure" };
+  const TOPICS = ["subscribe", "publish", "members"] as const;
+  const names = (count: number): string[] => Array.from({ length: count }, (_, index) => `room-${index}`);
+
+  /** Starts a node with 512 MB. Its `authorize` grants `lobby`, and refuses other channels in `finish()`. */
+  async function overloaded() {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { connectionChannelsMax: 10, clientBytesMax: 128_000_000 });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const verdict = Promise.withResolvers<boolean>();
+    const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
+    const client = (id: string) => {
+      const sink = node.connect(id);
+      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, {});
+      const ask = (topic: keyof typeof PAYLOADS, count: number, data = PAYLOADS[topic]("room")) =>
+        Promise.all(
+          Array.from({ length: count }, () => codeOf(channels.answer(request(TOPIC[topic], data)))),
+        );
+      return { sink, channels, ask };
+    };
+    const flood = client("flood").ask("publish", 20_000);
+    const finish = async <Result>(result: Promise<Result>): Promise<Result> => {
+      verdict.resolve(false);
+      expect(await sim.settle(flood)).not.toContain("backpressure");
+      return await sim.settle(result);
+    };
+    return { sim, node, client, finish };
+  }
+
+  test.each(TOPICS)(
+    "an overloaded node refuses the %s requests of a client that floods it",
+    async (topic) => {
+      const { sim, node, client, finish } = await overloaded();
+      const eve = client("eve");
+      await sim.settle(eve.channels.subscribe("lobby"));
+      const floods = [eve.ask(topic, 1_011), eve.ask(topic, 1, PAYLOADS[topic]("lobby"))];
+      await eve.channels.answer(request(TOPIC.unsubscribe, "other"));
+      const codes = await finish(Promise.all(floods));
+      expect(codes.map((each) => each.indexOf(REFUSALS[topic]))).toEqual([686, 0]);
+      // After a refused subscribe request, the SDK considers itself unsubscribed.
+      const members = await sim.settle(node.cluster.channel("lobby").members());
+      expect(members.length).toBe(topic === "subscribe" ? 0 : 1);
+      expect(await sim.settle(eve.ask(topic, 1_011))).not.toContain(REFUSALS[topic]);
+      await sim.stop();
+    },
+  );
+
+  test("the more clients flood a node, the fewer requests it takes from each, down to 16", async () => {
+    const { sim, client, finish } = await overloaded();
+    const floods = names(120).map((id, index) => client(id).ask("publish", index < 20 ? 1_000 : 100));
+    const taken = (await finish(Promise.all(floods))).map((codes) => codes.indexOf("backpressure"));
+    expect(taken).not.toContain(-1);
+    expect(taken.reduce((sum, count) => sum + count)).toBeLessThan(8_000);
+    expect(taken.at(-1)).toBe(16);
+    await sim.stop();
+  });
+
+  test("a long publication counts as several requests", async () => {
+    const { sim, node, client, finish } = await overloaded();
+    const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
+    expect(await finish(codes)).toEqual(["unauthorized", "backpressure", "backpressure"]);
+    expect(node.cluster.stats().rejected["too-many"]).toBe(2);
+    await sim.stop();
+  });
+
+  test("the channels in a URL count as requests", async () => {
+    const { sim, client, finish } = await overloaded();
+    const eve = client("eve");
+    eve.channels.subscribeInitially([], names(1_200));
+    await sim.clock.advance(100);
+    expect(eve.sink.closedWith?.code).toBe(1011);
+    await finish(Promise.resolve());
+    await sim.stop();
+  });
+
+  test("the checks after a renewal of credentials count as requests", async () => {
+    const { sim, client, finish } = await overloaded();
+    const eve = client("eve");
+    for (const name of names(400)) void eve.ask("subscribe", 1, PAYLOADS.subscribe(name));
+    const codes: number[] = [];
+    eve.sink.close = (code) => void codes.push(code);
+    void eve.channels.renewed({});
+    await sim.clock.advance(100);
+    // The first refusal ends the checks. Thousands of refusals would block the node.
+    expect(codes).toEqual([1011]);
+    await finish(Promise.resolve());
+    await sim.stop();
+  });
+});
+
+test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
+  const clock = new SimClock();
+  const received: string[] = [];
+  const feeds = new Feeds(clock, (_outbox, bytes) => {
+    const frame = decodeToClient(bytes);
+    received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
+  });
+  let emit: (event: "join", member: Member) => void = () => {};
+  const watch = (listener: typeof emit) => {
+    emit = listener;
+    return () => {};
+  };
+  feeds.add("room", { members: () => [], watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
+  const burst = async (count: number): Promise<string[]> => {
+    const ids = Array.from({ length: count }, (_, index) => `${index}`);
+    for (const connectionId of ids) {
+      emit("join", { connectionId, userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 });
+    }
+    await clock.advance(1);
+    return ids;
+  };
+  const few = await burst(5_000);
+  expect(received.splice(0)).toEqual(few);
+  const many = await burst(20_000);
+  expect(received.length).toBeLessThan(13_000);
+  expect(received).toEqual(["missed", ...many.slice(many.length - received.length + 1)]);
 });
 
 test("encodePublish() writes the format of the message, the length of the channel's name, the name, and the message", () => {

@@ -430,11 +430,87 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients without any rights fill a node's memory with requests that wait for authorize",
     file: "src/channel/request_load.ts",
-    guard: "this.#count >= NODE_REQUESTS_MAX",
-    instead: "this.#count === -1",
+    guard: "excess >= 0",
+    instead: "excess === Infinity",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "an overloaded node refuses the publish requests of a client that floods it",
+  },
+  {
+    harm: "an attacker with many connections fills a node's memory with requests that wait for authorize",
+    file: "src/channel/request_load.ts",
+    guard: " / 2 ** (excess / this.#halvingRequests)",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "the more clients flood a node, the fewer requests it takes from each, down to 16",
+  },
+  {
+    harm: "clients without any rights overload a node with requests for member lists",
+    file: "src/server/client_channels.ts",
+    guard: "await checkRight();",
+    instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "while 20,000 channel requests wait on a node, it refuses the publish requests of clients that flood it",
+      "a node refuses the members() calls of a client without rights at once, instead of queuing them",
+  },
+  {
+    harm: "clients fill a node's memory by repeating one slow request",
+    file: "src/server/replies.ts",
+    guard: "if (known.isAnswered) return known.frame;",
+    instead: "return known.frame;",
+    testFile: "test/server/sdk_clients.test.ts",
+    testName:
+      "only the latest retry of a request waits for the reply, so that retries cannot fill a node's memory",
+  },
+  {
+    harm: "a client blocks a node with a burst of short publications in a large channel",
+    file: "src/router/publisher.ts",
+    guard: "this.#turnCopies >= TURN_COPIES",
+    instead: "this.#turnCopies === -1",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a node spreads a burst of publications in a large channel over several turns, in order (publisher on a)",
+  },
+  {
+    harm: "clients that keep joining and leaving a large channel fill a node's memory with waiting events",
+    file: "src/channel/feeds.ts",
+    guard: "watcher.position = missed;",
+    instead: "continue;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
+  },
+  {
+    harm: "clients with many channels block a node by renewing their credentials",
+    file: "src/server/client_channels.ts",
+    guard: "const UNPACED_CHANNELS = 16;",
+    instead: "const UNPACED_CHANNELS = Infinity;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "after a renewal of credentials, a node checks a client's 1,000 channels over several turns",
+  },
+  {
+    harm: "clients that send requests and never read fill a node's memory with replies",
+    file: "src/connection/outbox.ts",
+    guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
+    instead: "",
+    testFile: "test/cluster/manager.test.ts",
+    testName: "replies that wait for a client that never reads count towards `clientBytesMax`",
+  },
+  {
+    harm: "the members of a large channel block a node and fill its memory by asking for the member list",
+    file: "src/channel/member_lists.ts",
+    guard: "await this.#lastTexts.get(name)?.catch(() => {});",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "clients that ask for the members of a channel without presence in one turn share a few queries",
+  },
+  {
+    harm: "clients block a node by repeatedly starting and ending the only watch of a large channel",
+    file: "src/channel/presence.ts",
+    guard: "this.#unwatched.add(channel, this.#clock.now());",
+    instead: "this.#watches.delete(channel);",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a node reads a channel's members once per turn, however often its only watcher comes and goes",
   },
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
@@ -532,7 +608,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a node does not recognize a repeated request",
     file: "src/server/replies.ts",
-    guard: "if (known !== undefined) return known.frame;",
+    guard: "if (known !== undefined) return frameForRetry(known, number);",
     instead: "",
     testFile: "test/server/sdk_clients.test.ts",
     testName:
