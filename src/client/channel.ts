@@ -20,6 +20,11 @@ import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.t
  */
 const PAUSE_MS = 2_000;
 /**
+ * The base delay doubles with each failure, up to this limit. A slow `authorize` keeps working on calls that have
+ * timed out, so retries at a constant rate could keep it overloaded for ever.
+ */
+const PAUSE_MS_MAX = 32_000;
+/**
  * A node refuses a subscription if `authorize` takes more than 10 s. This timeout is longer, so that the
  * client gets that refusal.
  */
@@ -30,8 +35,8 @@ interface Wanted {
   readonly promise: Promise<void>;
   resolve: () => void;
   reject: (error: FlotillaError) => void;
-  /** Whether a node has granted the subscription at least once since `subscribe()` was called. */
-  wasGranted?: true;
+  /** The base delay before the next retry. Undefined until a node has granted the subscription once. */
+  pauseMs?: number;
 }
 
 interface Events {
@@ -184,7 +189,7 @@ export class Channel implements ClientChannel {
       await this.#ask(TOPIC.subscribe, request, { timeoutMs: SUBSCRIBE_TIMEOUT_MS }, true);
       if (this.#wanted !== wanted) return;
       wanted.resolve();
-      wanted.wasGranted = true;
+      wanted.pauseMs = PAUSE_MS;
       if (!isNew) return;
       this.#isSubscribing = false;
       this.#events.emit("subscribed", { recovered: false });
@@ -193,8 +198,15 @@ export class Channel implements ClientChannel {
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "timeout") void this.#enter(isNew);
-      else if (error.code === "handler-failed" && wanted.wasGranted) this.#enterLater();
-      else {
+      else if (error.code === "handler-failed" && wanted.pauseMs !== undefined) {
+        this.#pause?.cancel();
+        this.#isSubscribing = true;
+        this.#pause = this.#settings.clock.timer(
+          Math.ceil(wanted.pauseMs * (1 + this.#settings.random.float())),
+          () => void this.#enter(),
+        );
+        wanted.pauseMs = Math.min(2 * wanted.pauseMs, PAUSE_MS_MAX);
+      } else {
         // The subscription has failed permanently. The node may still grant a newer subscribe request, so
         // undo that request by unsubscribing.
         if (number < this.#lastNumber) void this.#leave();
@@ -209,13 +221,6 @@ export class Channel implements ClientChannel {
   missed(): void {
     if (this.#wanted === undefined || this.#isSubscribing) return;
     this.#events.emit("subscribed", { recovered: false });
-  }
-
-  #enterLater(): void {
-    const { clock, random } = this.#settings;
-    this.#pause?.cancel();
-    this.#isSubscribing = true;
-    this.#pause = clock.timer(Math.ceil(PAUSE_MS * (1 + random.float())), () => void this.#enter());
   }
 
   /** Must be called when the client has ended. */

@@ -13,6 +13,7 @@ import {
 import { ORIGINS_MAX } from "../../src/client/seen_publications.ts";
 import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
+import { systemRandom } from "../../src/lib/random.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
@@ -116,6 +117,34 @@ test("a reconnected client retries its subscription after a pause if the node an
   await until("the second subscription", () => events.length === 2);
   expect(events).toEqual(["subscribed", "subscribed"]);
   client.close();
+});
+
+test("the pause before a subscription is retried doubles with each failure, up to a limit, until it is granted", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const random = { ...systemRandom, float: () => 0 };
+  const client = await node.connect({ clock, random, reconnect: true });
+  await clock.advance(1);
+  const subscribed = client.channel("news").subscribe();
+  await accept(() => node.sockets[0]);
+  await subscribed;
+  const pauses: number[] = [];
+  for (const failures of [6, 1]) {
+    node.sockets.at(-1)?.lose(1006);
+    await clock.advance(1_000);
+    const socket = node.sockets.at(-1);
+    for (let count = 1; count <= failures; count++) {
+      const failedAt = clock.now();
+      const number = subscriptions(socket).at(-1)?.number ?? 0;
+      socket?.say(encodeReply(number, new FlotillaError("handler-failed", "no database")));
+      await clock.runUntil(() => subscriptions(socket).length > count);
+      pauses.push(clock.now() - failedAt);
+    }
+    await accept(() => socket, failures + 1);
+    await clock.advance(1);
+  }
+  client.close();
+  expect(pauses).toEqual([2_000, 4_000, 8_000, 16_000, 32_000, 32_000, 2_000]);
 });
 
 test("adding a `join` listener to a subscribed channel does not emit `subscribed` again", async () => {
