@@ -9,6 +9,8 @@ import { TIMER_MS_MAX } from "./limits.ts";
 const SLACK_MS = 4;
 /** The heap is not purged of cancelled entries until it holds at least this many of them. */
 const CANCELLED_MIN = 1_024;
+/** How many entries expire in one turn of the event loop. Hundreds of thousands would block it for seconds. */
+const TURN_ENTRIES = 10_000;
 
 /** An entry of `Deadlines`. Pass it to `cancel()` to cancel it. */
 export interface Deadline<Item> {
@@ -19,8 +21,8 @@ export interface Deadline<Item> {
 }
 
 /**
- * Tracks many deadlines with one timer. Calls `expire` for each item when its deadline has passed, at most a
- * few milliseconds late. Adding an item takes O(log n), or O(1) if its deadline is the latest so far.
+ * Tracks many deadlines with one timer. Calls `expire` for each item when its deadline has passed, usually at
+ * most a few milliseconds late. Adding an item takes O(log n), or O(1) if its deadline is the latest so far.
  * Cancelling only marks the entry. Marked entries are removed once they outnumber the live ones. Cancelling
  * does not change the timer, so the timer may fire once when no entry is left.
  */
@@ -103,14 +105,14 @@ export class Deadlines<Item> {
   }
 
   #expireUntil(now: number): void {
-    let next = this.#heap.peek();
-    while (next !== undefined && (next.item === undefined || next.at <= now)) {
+    for (let count = 0; count < TURN_ENTRIES; count++) {
+      const next = this.#heap.peek();
+      if (next === undefined || (next.item !== undefined && next.at > now)) return;
       this.#heap.pop();
       const { item } = next;
       next.item = undefined;
       if (item === undefined) this.#cancelled--;
       else this.#expire(item);
-      next = this.#heap.peek();
     }
   }
 }

@@ -23,6 +23,17 @@ describe("Deadlines", () => {
     expect(clock.timers).toBe(0);
   });
 
+  test("at most 10,000 deadlines fire in one turn of the event loop", async () => {
+    const clock = new SimClock();
+    let fired = 0;
+    const deadlines = new Deadlines<number>(clock, () => fired++);
+    for (let index = 0; index < 25_000; index++) deadlines.add(index, 100);
+    await clock.runUntil(() => fired > 0);
+    expect(fired).toBe(10_000);
+    await clock.runUntil(() => fired === 25_000);
+    expect(clock.now()).toBe(100);
+  });
+
   test("cancelled deadlines do not fire, even if thousands are cancelled twice", async () => {
     const clock = new SimClock();
     let fired = 0;
