@@ -44,6 +44,8 @@ import { UserCloser } from "./user_closer.ts";
 
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
+/** Once `paceClose()` has ended this many subscriptions in one turn of the event loop, further connections wait. */
+const TURN_LEAVES = 10_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -89,6 +91,7 @@ export class Channels {
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
   readonly #subscriptionJobs: PacedJobs;
+  readonly #closeJobs: PacedJobs;
   /**
    * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
    * node sends its client a `missed` frame.
@@ -104,6 +107,7 @@ export class Channels {
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
+    this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -307,6 +311,21 @@ export class Channels {
   /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */
   paceSubscriptions(job: Job): void {
     this.#subscriptionJobs.run(job);
+  }
+
+  /**
+   * Calls `unregister` for a connection whose socket has closed, usually at once. If many connections with many
+   * channels close together, spreads the calls over turns of the event loop.
+   */
+  paceClose(connectionId: string, unregister: () => void): void {
+    this.#closeJobs.run(this.#closeJob(connectionId, unregister));
+  }
+
+  *#closeJob(connectionId: string, unregister: () => void): Job {
+    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+    const leaves = outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
+    unregister();
+    yield leaves;
   }
 
   /**

@@ -474,7 +474,8 @@ class Client implements ConnectionSink {
     if (code === ABNORMAL) this.#cluster.serving.countRejection("vanished");
     (this.#end ??= Promise.withResolvers()).resolve();
     this.#ownChannels?.ended();
-    this.#cluster.unregisterConnection(this.#connectionId, this);
+    const id = this.#connectionId;
+    this.#cluster.serving.channels.paceClose(id, () => this.#cluster.unregisterConnection(id, this));
   }
 
   #failed(thrown: unknown): void {

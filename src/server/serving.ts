@@ -69,6 +69,7 @@ export interface Serving {
     Channels,
     | "subscribe"
     | "paceSubscriptions"
+    | "paceClose"
     | "unsubscribe"
     | "revoke"
     | "publish"

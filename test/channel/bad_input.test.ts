@@ -13,6 +13,7 @@ import {
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
+import { opener } from "../../src/server/clients.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { FakeSink } from "../support/fake_sink.ts";
@@ -287,6 +288,39 @@ describe("a client", () => {
     expect(checks).toBeLessThan(1_200);
     await sim.settle(renewed);
     expect([checks, await sim.settle(node.cluster.channel("999").members())]).toEqual([2_000, []]);
+    await sim.stop();
+  });
+
+  test("if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    const channels = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [index, {}]));
+    const clients = Array.from({ length: 12 }, (_, index) =>
+      opener(
+        cluster,
+        {},
+        cluster.serving.replies,
+        {
+          admitted: true,
+          connectionId: `${index}`,
+          ownId: false,
+          identity: { channels },
+          expiresAt: Infinity,
+        },
+        {
+          url: "ws://a/ws",
+          headers: new Headers(),
+          isSdk: false,
+          remote: undefined,
+          messageBytesMax: 100,
+          closeCount: 0,
+        },
+      )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} }));
+    expect((await sim.settle(cluster.channel("999").members())).length).toBe(12);
+    for (const client of clients) client.close(1000, "");
+    expect(cluster.view().connections.local).toBe(2);
+    await sim.clock.advance(1);
+    expect(cluster.view().connections.local).toBe(0);
     await sim.stop();
   });
 

@@ -488,6 +488,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "after a renewal of credentials, a node checks a client's 1,000 channels over several turns",
   },
   {
+    harm: "clients with many channels block a node by disconnecting at the same time",
+    file: "src/channel/channels.ts",
+    guard: "yield leaves;",
+    instead: "yield 0;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",

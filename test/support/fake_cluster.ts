@@ -126,6 +126,7 @@ export class FakeCluster implements ServedCluster {
       channels: {
         subscribe: withoutChannels,
         paceSubscriptions: withoutChannels,
+        paceClose: (_connectionId, unregister) => unregister(),
         unsubscribe: () => false,
         revoke: withoutChannels,
         publish: withoutChannels,
