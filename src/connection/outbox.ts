@@ -110,6 +110,8 @@ interface Burst {
    * the burst began with a message that cannot be retried.
    */
   current: boolean;
+  /** Whether this burst has messages that the node has held back from an earlier turn. */
+  isDelayed?: true;
 }
 
 /**
@@ -209,7 +211,7 @@ export class Outbox implements Consumer {
    *   the client reads fast.
    * - One burst of `outboxBytesMax` bytes or more, such as a single long message. If the socket passes
    *   bytes to the kernel in the turn of a burst, all queued messages count as one burst, up to
-   *   `BURST_BYTES_MAX`.
+   *   `BURST_BYTES_MAX`. The same applies if the node itself has spread a burst over several turns.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
@@ -243,10 +245,19 @@ export class Outbox implements Consumer {
     this.#accept(data, bytes, done, remainingMs, bounded);
   }
 
-  /** Like `send()`, for a message that has no deadline and is never retried, such as a publication. */
-  sendOnce(data: string | Bytes, bytes: number, done: (outcome: SendOutcome) => void): void {
+  /**
+   * Like `send()`, for a message that has no deadline and is never retried, such as a publication. `isDelayed` says
+   * that the node has held the message back from an earlier turn of the event loop: see `full`.
+   */
+  sendOnce(
+    data: string | Bytes,
+    bytes: number,
+    done: (outcome: SendOutcome) => void,
+    isDelayed = false,
+  ): void {
     if (this.#state !== "open") return done("closed");
     this.#accept(data, bytes, done, Infinity, true, true);
+    if (isDelayed && this.#burst !== undefined) this.#burst.isDelayed = true;
   }
 
   #accept(
@@ -543,7 +554,8 @@ export class Outbox implements Consumer {
       if (this.#weight < this.options.outboxBytesMax || this.#weight > BURST_BYTES_MAX) return;
       // On Deno, and with TLS on Node, each write takes a turn. So only `sinkBytesMax` bytes leave per turn,
       // however fast the client reads, while megabytes per turn may arrive from another node.
-      if (this.leftBytes > leftBytes) this.#long = { ...burst, from: this.#settledWeight };
+      const isReading = this.leftBytes > leftBytes;
+      if (isReading || burst.isDelayed === true) this.#long = { ...burst, from: this.#settledWeight };
     });
   }
 

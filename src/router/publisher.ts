@@ -371,7 +371,8 @@ export class Publisher implements LinkService {
           const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
-          outbox.sendOnce(copy, typeof copy === "string" ? copies.bytes : copy.byteLength, tally.done);
+          const bytes = typeof copy === "string" ? copies.bytes : copy.byteLength;
+          outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0);
         } else (waiting ??= []).push(connection);
       }
       remaining = waiting;

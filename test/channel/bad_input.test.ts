@@ -261,6 +261,19 @@ describe("a client", () => {
     },
   );
 
+  test("a burst of publications that a node spreads over several turns does not close subscribers as slow", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { outboxBytesMax: 10_000 });
+    const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+    const [distant] = ids.map((id, index) => node.connect(id, index === 0 ? 100 : Infinity)) as [FakeSink];
+    const room = node.cluster.channel("room");
+    await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+    await sim.settle(Promise.all(Array.from({ length: 200 }, () => room.publish("x".repeat(100)))));
+    await sim.clock.advance(200);
+    expect([distant.closedWith, distant.received.length]).toEqual([undefined, 200]);
+    await sim.stop();
+  });
+
   test("a node drops the rest of a burst of publications at their deadline, so that later ones need not wait", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
