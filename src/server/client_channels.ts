@@ -22,6 +22,12 @@ const REQUEST_CHARACTERS_MAX = 4_096;
  * channels are paced, because there can be thousands, and `messagesPerSecond` does not apply to them.
  */
 const UNPACED_CHANNELS = 16;
+/**
+ * How many paced jobs one client may have. Each renewal starts a job, so renewals in quick succession could otherwise
+ * fill the node's memory, and postpone the checks of all clients without a limit. An honest client may send
+ * all its saved renewals at once, so this must not be less than `UNANSWERED_MAX` of `expiry.ts`.
+ */
+const PACED_JOBS_MAX = 16;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -64,6 +70,8 @@ export class ClientChannels {
   #leaves: RecentLeaves | undefined;
   /** The total weight of this client's unanswered requests: see `weightOf()`. */
   #openWeight = 0;
+  /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
+  #pacedJobs = 0;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -101,10 +109,12 @@ export class ClientChannels {
     const results = channels.slice(0, UNPACED_CHANNELS).map(start);
     const rest = channels.slice(UNPACED_CHANNELS);
     if (rest.length > 0) {
+      if (++this.#pacedJobs > PACED_JOBS_MAX) this.#close(CLOSE.internal, "the node is overloaded");
       await new Promise<void>((resolve) => {
         const job = this.#startEach(rest, (channel) => void results.push(start(channel)), resolve);
         this.#serving.channels.paceSubscriptions(job);
       });
+      this.#pacedJobs--;
     }
     await Promise.all(results);
   }

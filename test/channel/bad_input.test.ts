@@ -304,6 +304,23 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client that renews its credentials faster than the node checks its channels is closed with 1011", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const sink = node.connect("eve");
+    const channels = new ClientChannels(node.cluster.serving, () => true, "eve", sink, {});
+    await sim.settle(
+      Promise.all(Array.from({ length: 200 }, (_, index) => channels.subscribe(`${index}`))),
+    );
+    const codes: (number | undefined)[] = [];
+    for (const length of [16, 16, 17]) {
+      await sim.settle(Promise.all(Array.from({ length }, () => channels.renewed({}))));
+      codes.push(sink.closedWith?.code);
+    }
+    expect(codes).toEqual([undefined, undefined, 1011]);
+    await sim.stop();
+  });
+
   test("if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns", async () => {
     const sim = new SimCluster(3);
     const { cluster } = await sim.node("a");

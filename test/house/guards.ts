@@ -488,6 +488,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "after a renewal of credentials, a node checks a client's 1,000 channels over several turns",
   },
   {
+    harm: "clients with many channels fill a node's memory by renewing their credentials again and again",
+    file: "src/server/client_channels.ts",
+    guard: "const PACED_JOBS_MAX = 16;",
+    instead: "const PACED_JOBS_MAX = Infinity;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a client that renews its credentials faster than the node checks its channels is closed with 1011",
+  },
+  {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield leaves;",
