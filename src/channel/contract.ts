@@ -74,6 +74,9 @@ export interface Channel {
    *
    * Right after startup, the call waits until this node has found its peers. If you pass `timeoutMs` and
    * the wait takes longer, the call sends nothing, and rejects with `timeout`.
+   *
+   * While this node works through a burst of publications, the call waits behind them, even after `timeoutMs` has
+   * passed or `signal` has fired. A message that has missed its deadline may be dropped: see `Published.unknown`.
    */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**
