@@ -221,6 +221,7 @@ function admit(
   }
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
+  replies.clientConnected();
   const client = new Client(cluster, options, replies, connectionId, socket, identity, {
     ...arrival,
     requestUrl,

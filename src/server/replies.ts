@@ -37,14 +37,19 @@ export class Replies {
    */
   readonly #byAge = new Deque<Remembered>();
   #bytes = 0;
-  /**
-   * If a request arrived after this time, its reply is still in `#replies`. Set by the first request, because
-   * an earlier process with the same nodeId may serve clients until this process listens.
-   */
-  #completeSince: number | undefined;
+  /** If a request arrived after this time, its reply is still in `#replies`. */
+  #completeSince = Infinity;
 
   constructor(clock: Pick<Clock, "now">) {
     this.#clock = clock;
+  }
+
+  /**
+   * Must be called for each new client. Until the first client connects, an earlier process with the same
+   * nodeId may have handled requests.
+   */
+  clientConnected(): void {
+    this.#completeSince = Math.min(this.#completeSince, this.#clock.now());
   }
 
   /**
@@ -60,7 +65,6 @@ export class Replies {
     answer: () => Promise<string | Uint8Array | FlotillaError>,
   ): Promise<Bytes> {
     this.#forgetOld();
-    this.#completeSince ??= connectedAt;
     const id = `${hex(sender)} ${number}`;
     const known = this.#replies.get(id);
     if (known !== undefined) return frameForRetry(known, number);

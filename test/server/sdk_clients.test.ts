@@ -5,9 +5,11 @@ import {
   encodeCredit,
   encodeMessage,
   encodeReply,
+  encodeRequest,
   type ReplyFrame,
   type RequestFrame,
   SUBPROTOCOL,
+  TOPIC,
 } from "../../src/client_protocol.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ClientClose, FlotillaClient } from "../../src/client/contract.ts";
@@ -199,6 +201,17 @@ describe("an SDK client", () => {
       expect(handled).toEqual(["pay", "ship"]);
     });
 
+    test("a node handles the retry of a lost request even if it has had no request before", async () => {
+      const clock = cluster.clock = new SimClock();
+      await connectSdk();
+      await clock.advance(5_000);
+      const { socket, received } = await connectSdk({ onRequest: () => "done" });
+      const sender = new Uint8Array(12);
+      socket.send(encodeRequest({ number: 1, ageMs: 500, sender, topic: TOPIC.application, data: "pay" }));
+      await until("the reply is there", () => received.length === 2);
+      expect(decodeToClient(received[1] as Uint8Array<ArrayBuffer>)).toMatchObject({ data: "done" });
+    });
+
     test("a node handles a request only once if the client reconnects to another of its listeners", async () => {
       let handled = 0;
       const { promise: released, resolve: release } = Promise.withResolvers<void>();
@@ -245,6 +258,7 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
   const clock = new SimClock();
   await clock.advance(100_000);
   const replies = new Replies(clock);
+  replies.clientConnected();
   let handled = 0;
   const ask = async (number: number, ageMs: number): Promise<unknown> => {
     const sender = new Uint8Array(12);
@@ -267,6 +281,7 @@ test("a node that has waited for its port does not handle a request that its pre
   const clock = new SimClock();
   const replies = new Replies(clock);
   await clock.advance(30_000);
+  replies.clientConnected();
   const sender = new Uint8Array(12);
   const retry: RequestFrame = { kind: "request", number: 1, ageMs: 2_000, sender, topic: 1, data: "" };
   const frame = decodeToClient(await replies.to(retry, clock.now(), () => Promise.resolve("handled")));
