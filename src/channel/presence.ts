@@ -167,7 +167,15 @@ export class Presence {
     const changed = isMember ? withId(members, id) : withoutId(members, id);
     if (changed === undefined) this.#members.delete(channel);
     else if (changed !== members) this.#members.set(channel, changed);
-    this.#updateGracePeriod(channel, change);
+    this.#startGracePeriod(channel, change);
+    this.#updateAttendance(channel, id);
+    // A new connection ends its person's grace period. This comes last, so that the return causes no `join`.
+    if (change.previous !== undefined || !this.#gracePeriods.hasAny(channel)) return;
+    const member = this.#member(id);
+    if (member !== undefined) this.#gracePeriods.cancel(channel, member);
+  }
+
+  #updateAttendance(channel: string, id: string): void {
     const attendance = this.#watches.get(channel)?.attendance;
     if (attendance === undefined) return;
     const member = this.#member(id);
@@ -179,19 +187,14 @@ export class Presence {
 
   /**
    * Starts a grace period if the previous claim on `id` is gone. Another claim may remain, but that claim may
-   * belong to a crashed node. Cancels the grace period if the previous claim was overridden by `LEFT` or by
-   * another user.
+   * belong to a crashed node.
    */
-  #updateGracePeriod(channel: string, { id, previous }: WinnerChange): void {
+  #startGracePeriod(channel: string, { id, previous }: WinnerChange): void {
     if (previous === undefined || previous.value === LEFT) return;
+    if (this.#claims.table.claim(previous.owner, id) !== NONE) return;
     const member = decodeMember(id, previous.owner, previous.value);
-    if (this.#claims.table.claim(previous.owner, id) === NONE) {
-      const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
-      return this.#gracePeriods.start(channel, member, lostAt + this.#leaveDelayMsOf(channel));
-    }
-    const current = this.#member(id);
-    const isSamePerson = current !== undefined && personOf(current) === personOf(member);
-    if (!isSamePerson) this.#gracePeriods.cancel(channel, member);
+    const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
+    this.#gracePeriods.start(channel, member, lostAt + this.#leaveDelayMsOf(channel));
   }
 
   /** Also returns a lost node's member until `#changed()` has started the member's grace period. */

@@ -736,6 +736,27 @@ describe("members", () => {
     expect(await room.members()).toEqual([]);
   });
 
+  test("a user stays in the channel if one connection is removed while another one reconnects", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b, c } = it;
+    const room = c.cluster.channel("room:1");
+    for (const id of ["lost", "removed"]) {
+      a.connect(id, Infinity, { userId: "ann" });
+      await sim.settle(room.add(id));
+    }
+    const events: string[] = [];
+    for (const event of ["join", "leave"] as const) room.on(event, () => void events.push(event));
+    a.cluster.unregisterConnection("lost");
+    await sim.settle(room.remove("removed"));
+    await sim.clock.advance(1_000);
+    b.connect("back", Infinity, { userId: "ann" });
+    await sim.settle(room.add("back"));
+    expect(events).toEqual([]);
+    await sim.settle(room.remove("back"));
+    await sim.clock.advance(100);
+    expect(events).toEqual(["leave"]);
+  });
+
   test("a user's leaveDelayMs starts when the last connection closes, not when an earlier connection's node fails", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
