@@ -96,7 +96,8 @@ export interface Channel {
    * learned of the new socket.
    *
    * To keep a client out, do two things before you call `remove`: make `authorize` refuse the subscription,
-   * and omit the channel from the `channels` of the client's identity.
+   * and omit the channel from the `channels` of the client's identity. Also await any pending `add()` of this
+   * connection: if the client reconnects before `add()` resolves, `add()` subscribes the new socket, too.
    */
   remove(connectionId: string): Promise<boolean>;
   /**
