@@ -4,7 +4,13 @@ import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
 import { Acknowledgements } from "./acknowledgements.ts";
-import type { AdapterCluster, Answers, LocalNamespace, LocalServers } from "./local_servers.ts";
+import {
+  type AdapterCluster,
+  type Answers,
+  DELIVERY_MS,
+  type LocalNamespace,
+  type LocalServers,
+} from "./local_servers.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
@@ -165,7 +171,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     });
     this.#main.#wait(timeoutMs, stop);
     const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
-    return this.#ask<number>(message, timeoutMs).then((answers) => {
+    // A request that times out is removed from the queue, so a short timeout would drop the event. Socket.IO has
+    // its own timer for the acknowledgements.
+    return this.#ask<number>(message, Math.max(timeoutMs, DELIVERY_MS)).then((answers) => {
       for (const clients of answers.answers) countClients(clients);
       return serversIn(answers);
     });

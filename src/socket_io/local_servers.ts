@@ -25,7 +25,7 @@ const BUSY_BATCH_MS = 1;
  * The timeout for a message to another node. It rarely expires, because the cluster usually detects a lost
  * node much earlier.
  */
-const DELIVERY_MS = 60_000;
+export const DELIVERY_MS = 60_000;
 /**
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
  * at startup, when messages pile up until the peers connect. For connected peers, the cluster has its own,

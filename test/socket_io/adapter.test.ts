@@ -451,6 +451,22 @@ describe("nodes", () => {
     await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
   });
 
+  test("an event that is queued for a slow node still arrives after its acknowledgements have timed out", async () => {
+    await using servers = await three({ logger: silentLogger, peerTimeoutMs: 60_000 });
+    const [a, , c] = servers.all;
+    const [heard] = heardBy([c], "news");
+    servers.hub.partition([["a", "b"], ["c"]]);
+    // The first event fills the lane.
+    a.io.serverSideEmit("long", Buffer.alloc(7_000_000));
+    a.io.timeout(1).emit("news", 1, () => {});
+    a.io.emit("news", 2);
+    // This call times out after the event above.
+    await a.io.timeout(1).fetchSockets();
+    servers.hub.heal();
+    await until("the last event is there", () => heard?.includes(2) === true, 15_000);
+    expect(heard).toEqual([1, 2]);
+  });
+
   test("an adapter receives events even if init() is never called, as in Socket.IO 4.8.1 and older", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
