@@ -184,11 +184,12 @@ export interface FlotillaClient extends AsyncDisposable {
    * the request waits in the same queue as messages.
    *
    * If the connection is lost before the reply arrives, the client repeats the request on its next connection
-   * to the same node. The node remembers its replies for a minute, so it handles each request only once.
+   * to the same node. The node handles each request only once. It remembers its replies for a minute, up to
+   * 32 MiB for all clients together.
    *
    * Rejects with a FlotillaError:
-   * - `node-lost`: the client is now connected to another node, or has ended. The request may have been
-   *   handled.
+   * - `node-lost`: the client is now connected to another node or has ended, or its node has restarted or no
+   *   longer remembers the request. The request may have been handled.
    * - `timeout`, `aborted`: there was no reply in time. The request may have been handled.
    * - `handler-failed`: the server's handler threw an error, which only the server logs
    * - `too-large`: either the request exceeds the node's size limit, or the node handled the request but
