@@ -105,7 +105,8 @@ class World {
   #checkAbsence(tab: Tab, userId: string): void {
     const now = this.#sim.clock.now();
     if (tab.connection === undefined || now < this.#splitUntil) return;
-    // An unsubscription ends the user's grace period, and a new node does not know of earlier ones.
+    // A new connection ends the user's grace period, and may then unsubscribe. A new node does not know of earlier
+    // grace periods.
     const since = LATENCY_MS + Math.max(
       now - LEAVE_DELAY_MS,
       this.#unsubscribedAt.get(userId) ?? 0,
