@@ -128,6 +128,8 @@ export class Publisher implements LinkService {
   readonly #waiting: ByteBudget;
   readonly #origin: number;
   #lastNumber = 0;
+  /** How many sessions with peers have ended so far. */
+  #endedSessions = 0;
   /** How many copies of publications this node has passed to outboxes in the current turn. */
   #turnCopies = 0;
   #stopped = false;
@@ -158,8 +160,11 @@ export class Publisher implements LinkService {
     // Copies the payload once for all nodes, because the application may modify `data` after the call.
     const payload = new Uint8Array(message.payload);
     const answers: Promise<Published>[] = [];
+    const endedBefore = this.#endedSessions;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
     this.#checkWanted(options.signal);
+    // A peer that was lost while this node was joining may have subscribers, but `nodesOf()` no longer names it.
+    const lostPeers = this.#endedSessions - endedBefore;
     const head = this.#nextHead(address, message.text);
     const to = { audience: address.audience, except: address.except ?? "", head };
     for (const nodeId of nodesOf()) {
@@ -174,7 +179,7 @@ export class Publisher implements LinkService {
     const results = await Promise.all(answers);
     return {
       connections: results.reduce((sum, { connections }) => sum + connections, 0),
-      unknown: results.filter(({ unknown }) => unknown > 0).length,
+      unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,
     };
   }
 
@@ -302,6 +307,7 @@ export class Publisher implements LinkService {
   }
 
   down(session: Session): void {
+    this.#endedSessions++;
     this.#suspects.delete(session);
     if (this.#peers.get(session.nodeId)?.session === session) this.#peers.delete(session.nodeId);
     this.#answers.end(session);

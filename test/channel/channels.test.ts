@@ -79,6 +79,21 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
+  test("a publication that waits for its node to join counts a peer that is lost meanwhile as unknown", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const alice = a.connect("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    // Node d keeps joining, because it cannot reach node c.
+    sim.hub.partition([["c"]]);
+    const d = await sim.node("d", { peerTimeoutMs: 3_000 });
+    await sim.clock.advance(100);
+    const published = d.cluster.channel("news").publish("hi");
+    sim.hub.partition([["a"], ["c"]]);
+    expect(await sim.settle(published)).toEqual({ connections: 0, unknown: 1 });
+    expect(alice.received).toEqual([]);
+  });
+
   test.each([["busy", 0, 1_000], ["suspect", 3_000, 500]])(
     "a new node waits for a %s peer that its transport discovers late, as a broker does",
     async (_, silentMs, delayMs) => {
