@@ -20,8 +20,8 @@ interface Remembered {
   readonly frame: Promise<Bytes>;
   bytes: number;
   isAnswered: boolean;
-  /** Answers the latest retry. Set only while a retry waits for `frame`. */
-  answerRetry: ((frame: Bytes) => void) | undefined;
+  /** The retry that waits for `frame`, if there is one. */
+  retry: { readonly connectedAt: number; readonly answer: (frame: Bytes) => void } | undefined;
 }
 
 /**
@@ -67,7 +67,7 @@ export class Replies {
     this.#forgetOld();
     const id = `${hex(sender)} ${number}`;
     const known = this.#replies.get(id);
-    if (known !== undefined) return frameForRetry(known, number);
+    if (known !== undefined) return frameForRetry(known, number, connectedAt);
     // Counts `ageMs` back from the earliest time at which the client can have sent the retry. The arrival time
     // would be too late, because the network can delay a retry for many seconds.
     if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
@@ -80,15 +80,15 @@ export class Replies {
       frame,
       bytes: OVERHEAD_BYTES,
       isAnswered: false,
-      answerRetry: undefined,
+      retry: undefined,
     };
     this.#replies.set(id, remembered);
     this.#byAge.pushBack(remembered);
     this.#bytes += OVERHEAD_BYTES;
     void frame.then((reply) => {
       remembered.isAnswered = true;
-      remembered.answerRetry?.(reply);
-      remembered.answerRetry = undefined;
+      remembered.retry?.answer(reply);
+      remembered.retry = undefined;
       if (this.#replies.get(id) !== remembered) return;
       remembered.bytes += reply.byteLength;
       this.#bytes += reply.byteLength;
@@ -113,13 +113,17 @@ export class Replies {
 }
 
 /**
- * Returns the reply frame for a retry. Only the latest retry waits for the reply, because a client could otherwise
- * fill the node's memory by repeating one slow request. The SDK has given up the connections of its earlier retries.
+ * Returns the reply frame for a retry. Only the latest retry on the newest connection waits for the reply, because a
+ * client could otherwise fill the node's memory by repeating one slow request. The SDK has given up its older
+ * connections.
  */
-function frameForRetry(known: Remembered, number: number): Promise<Bytes> {
-  if (known.isAnswered) return known.frame;
-  known.answerRetry?.(lost(number, "the client has sent the request again"));
-  return new Promise((resolve) => known.answerRetry = resolve);
+function frameForRetry(known: Remembered, number: number, connectedAt: number): Promise<Bytes> {
+  const { isAnswered, frame, retry } = known;
+  if (isAnswered) return frame;
+  const replaced = lost(number, "the client has sent the request again");
+  if (retry !== undefined && retry.connectedAt > connectedAt) return Promise.resolve(replaced);
+  retry?.answer(replaced);
+  return new Promise((answer) => known.retry = { connectedAt, answer });
 }
 
 function lost(number: number, why: string): Bytes {

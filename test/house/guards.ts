@@ -626,7 +626,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a node does not recognize a repeated request",
     file: "src/server/replies.ts",
-    guard: "if (known !== undefined) return frameForRetry(known, number);",
+    guard: "if (known !== undefined) return frameForRetry(known, number, connectedAt);",
     instead: "",
     testFile: "test/server/sdk_clients.test.ts",
     testName:

@@ -314,6 +314,20 @@ test("only the latest retry of a request waits for the reply, so that retries ca
   ]);
 });
 
+test("a delayed retry from an older connection does not take the reply from a newer retry", async () => {
+  const replies = new Replies(new SimClock());
+  const sender = new Uint8Array(12);
+  const request: RequestFrame = { kind: "request", number: 1, ageMs: 0, sender, topic: 1, data: "" };
+  const answer = Promise.withResolvers<string>();
+  const frames = [0, 20, 10].map((connectedAt) => replies.to(request, connectedAt, () => answer.promise));
+  answer.resolve("done");
+  expect((await Promise.all(frames)).map((frame) => decodeToClient(frame))).toMatchObject([
+    { data: "done" },
+    { data: "done" },
+    { data: { code: "node-lost" } },
+  ]);
+});
+
 test("a client without the SDK gets no hello frame, and its binary messages are not decoded", async () => {
   const heard: unknown[] = [];
   const listener = await serve(cluster, { port: 0, onMessage: (_, data) => void heard.push(data) });
