@@ -26,6 +26,7 @@ import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
+  type DownReason,
   type Lane,
   type Links,
   type LinkService,
@@ -128,8 +129,8 @@ export class Publisher implements LinkService {
   readonly #waiting: ByteBudget;
   readonly #origin: number;
   #lastNumber = 0;
-  /** How many sessions with peers have ended so far. */
-  #endedSessions = 0;
+  /** How many times this node has lost a peer that may still be running. */
+  #losses = 0;
   /** How many copies of publications this node has passed to outboxes in the current turn. */
   #turnCopies = 0;
   #stopped = false;
@@ -160,11 +161,11 @@ export class Publisher implements LinkService {
     // Copies the payload once for all nodes, because the application may modify `data` after the call.
     const payload = new Uint8Array(message.payload);
     const answers: Promise<Published>[] = [];
-    const endedBefore = this.#endedSessions;
+    const earlierLosses = this.#losses;
     message.remainingMs = await this.#context.joined(options) ?? message.remainingMs;
     this.#checkWanted(options.signal);
     // A peer that was lost while this node was joining may have subscribers, but `nodesOf()` no longer names it.
-    const lostPeers = this.#endedSessions - endedBefore;
+    const lostPeers = this.#losses - earlierLosses;
     const head = this.#nextHead(address, message.text);
     const to = { audience: address.audience, except: address.except ?? "", head };
     for (const nodeId of nodesOf()) {
@@ -306,8 +307,8 @@ export class Publisher implements LinkService {
     this.#answers.end(session);
   }
 
-  down(session: Session): void {
-    this.#endedSessions++;
+  down(session: Session, reason: DownReason): void {
+    if (reason !== "left" && reason !== "restarted") this.#losses++;
     this.#suspects.delete(session);
     if (this.#peers.get(session.nodeId)?.session === session) this.#peers.delete(session.nodeId);
     this.#answers.end(session);
