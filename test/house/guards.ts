@@ -455,8 +455,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients fill a node's memory by repeating one slow request",
     file: "src/server/replies.ts",
-    guard: "if (known.isAnswered) return known.frame;",
-    instead: "return known.frame;",
+    guard: "if (isAnswered) return frame;",
+    instead: "return frame;",
     testFile: "test/server/sdk_clients.test.ts",
     testName:
       "only the latest retry of a request waits for the reply, so that retries cannot fill a node's memory",
