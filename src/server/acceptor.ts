@@ -72,7 +72,7 @@ export function acceptor(
     const wished = new URL(url).searchParams.get("id");
     const admission = admissionOf(identity, wished === identity?.connectionId ? wished : null, serving);
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, serving.replies, admission, arrival),
+      open: opener(cluster, options, admission, arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };

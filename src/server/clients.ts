@@ -25,7 +25,6 @@ import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
-import type { Replies } from "./replies.ts";
 import type { Identity, RouteOptions, ServedCluster } from "./serving.ts";
 import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import { decoded } from "./sockets/plain_path.ts";
@@ -96,7 +95,7 @@ export function clientRoute(
     const closeCount = serving.channels.recentCloses.count;
     const admission = await identifyIn(c.req.raw);
     const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
-    return upgrade(c, opener(cluster, options, serving.replies, admission, arrival, identifyIn), {
+    return upgrade(c, opener(cluster, options, admission, arrival, identifyIn), {
       ...socketOptions(arrival),
       protocol,
     });
@@ -123,12 +122,11 @@ export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "con
 export function opener(
   cluster: ServedCluster,
   options: ClientHandlers,
-  replies: Replies,
   admission: Admission,
   arrival: Arrival,
   identifyAgain?: (request: Request) => Promise<Admission>,
 ): OpenSocket {
-  const open: OpenSocket = (socket) => admit(cluster, options, replies, admission, socket, arrival);
+  const open: OpenSocket = (socket) => admit(cluster, options, admission, socket, arrival);
   if (!admission.admitted || admission.expiresAt === Infinity) return open;
   const authorization = {
     ...admission,
@@ -183,7 +181,6 @@ export interface Arrival {
 function admit(
   cluster: ServedCluster,
   options: ClientHandlers,
-  replies: Replies,
   admission: Admission,
   socket: Socket,
   arrival: Arrival,
@@ -221,8 +218,8 @@ function admit(
   }
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
-  replies.clientConnected();
-  const client = new Client(cluster, options, replies, connectionId, socket, identity, {
+  cluster.serving.replies.clientConnected();
+  const client = new Client(cluster, options, connectionId, socket, identity, {
     ...arrival,
     requestUrl,
   });
@@ -272,7 +269,6 @@ class Client implements ConnectionSink {
   readonly requestUrl: string | undefined;
   readonly #cluster: ServedCluster;
   readonly #options: ClientHandlers;
-  readonly #replies: Replies;
   readonly #connectionId: string;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
@@ -289,7 +285,6 @@ class Client implements ConnectionSink {
   constructor(
     cluster: ServedCluster,
     options: ClientHandlers,
-    replies: Replies,
     connectionId: string,
     socket: Socket,
     identity: Identity,
@@ -299,7 +294,6 @@ class Client implements ConnectionSink {
     this.requestUrl = requestUrl;
     this.#cluster = cluster;
     this.#options = options;
-    this.#replies = replies;
     this.#connectionId = connectionId;
     this.#socket = socket;
     this.#identity = identity;
@@ -410,7 +404,7 @@ class Client implements ConnectionSink {
     // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
     const frame = request.topic === TOPIC.members
       ? this.#answer(request).then((data) => encodeReply(request.number, data))
-      : this.#replies.to(request, this.#connectedAt, () => this.#answer(request));
+      : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     this.#cluster.serving.handling(frame);
     return this.#cluster.serving.reply(this.#connectionId, this, frame);

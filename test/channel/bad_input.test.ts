@@ -329,7 +329,6 @@ describe("a client", () => {
       opener(
         cluster,
         {},
-        cluster.serving.replies,
         {
           admitted: true,
           connectionId: `${index}`,

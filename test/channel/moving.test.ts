@@ -6,7 +6,6 @@ import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import { opener } from "../../src/server/clients.ts";
-import { Replies } from "../../src/server/replies.ts";
 import { MemoryHub } from "../../transports/memory.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -93,7 +92,6 @@ test("a node that shuts down while joining does not close a subscribing client a
   const open = opener(
     cluster,
     {},
-    new Replies(sim.clock),
     { admitted: true, connectionId: "ann", ownId: false, identity: {}, expiresAt: Infinity },
     {
       url: "ws://b/ws?channel=news",
@@ -123,7 +121,6 @@ test("a restarted node does not publish a message again if the client's retry is
     opener(
       cluster,
       { authorize: () => true },
-      new Replies(sim.clock),
       { admitted: true, connectionId: "ann", ownId: false, identity: {}, expiresAt: Infinity },
       {
         url: "ws://a/ws",

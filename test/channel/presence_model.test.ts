@@ -12,7 +12,6 @@ import type { Bytes } from "../../src/lib/bytes.ts";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { admissionOf } from "../../src/server/admission.ts";
 import { opener } from "../../src/server/clients.ts";
-import { Replies } from "../../src/server/replies.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { firstSeed } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
@@ -29,7 +28,6 @@ const HEARTBEAT_MS = 1_500;
 const SETTLE_MS = 15_000;
 
 interface Node extends Pick<SimClusterNode, "cluster"> {
-  readonly replies: Replies;
   readonly startedAt: number;
 }
 
@@ -119,8 +117,8 @@ class World {
   async #start(nodeId: string): Promise<void> {
     this.#log(`start ${nodeId}`);
     const channels = { room: { presence: true, leaveDelayMs: LEAVE_DELAY_MS } };
-    const { cluster, clock } = await this.#sim.node(nodeId, { channels });
-    this.#nodes.set(nodeId, { cluster, replies: new Replies(clock), startedAt: this.#sim.clock.now() });
+    const { cluster } = await this.#sim.node(nodeId, { channels });
+    this.#nodes.set(nodeId, { cluster, startedAt: this.#sim.clock.now() });
   }
 
   async #disturbNode(maySplit: boolean): Promise<void> {
@@ -256,7 +254,7 @@ class World {
       messageBytesMax: 9_999,
       closeCount: 0,
     };
-    const open = opener(node.cluster, {}, node.replies, admission, arrival);
+    const open = opener(node.cluster, {}, admission, arrival);
     const events = open({ bufferedBytes: 0, send, close, terminate: close });
   }
 

@@ -21,7 +21,6 @@ import { sleep } from "../../src/lib/clock.ts";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
 import { type Admission, identify } from "../../src/server/admission.ts";
 import { opener } from "../../src/server/clients.ts";
-import { Replies } from "../../src/server/replies.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
@@ -62,7 +61,6 @@ class World {
   readonly #sim: SimCluster;
   readonly #node: SimClusterNode;
   readonly #random: Random;
-  readonly #replies: Replies;
   readonly #tokens: Token[] = [];
   /**
    * `#wanted` holds the channels to which the SDK believes it is subscribed. `#watched` holds the channels
@@ -91,7 +89,6 @@ class World {
     this.#sim = sim;
     this.#node = node;
     this.#random = seededRandom(seed);
-    this.#replies = new Replies(sim.clock);
     this.#lastRenewalAt = sim.clock.now() + this.#pick(1, 200, 400, 800);
   }
 
@@ -318,7 +315,7 @@ class World {
       closeCount: 0,
     };
     const handlers = { authorize: (access: ChannelAccess) => this.#authorize(access) };
-    const open = opener(this.#node.cluster, handlers, this.#replies, admission, arrival, renew);
+    const open = opener(this.#node.cluster, handlers, admission, arrival, renew);
     const events = open({ bufferedBytes: 0, send, close, terminate: close });
   }
 
