@@ -9,6 +9,7 @@ import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import type { Job } from "../lib/paced_jobs.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
+import { SAVED_RENEWALS_MAX } from "./expiry.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
 
@@ -23,11 +24,10 @@ const REQUEST_CHARACTERS_MAX = 4_096;
  */
 const UNPACED_CHANNELS = 16;
 /**
- * How many paced jobs one client may have. Each renewal starts a job, so renewals in quick succession could otherwise
- * fill the node's memory, and postpone the checks of all clients without a limit. An honest client may send
- * all its saved renewals at once, so this must not be less than `UNANSWERED_MAX` of `expiry.ts`.
+ * How many paced jobs one client may have. Each renewal starts a job, so rapid renewals could otherwise fill the
+ * node's memory and delay the checks of all clients. An honest client may send all its saved renewals at once.
  */
-const PACED_JOBS_MAX = 16;
+const PACED_JOBS_MAX = SAVED_RENEWALS_MAX;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until

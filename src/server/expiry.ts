@@ -24,7 +24,7 @@ const RENEW_MS_MIN = 20;
  * Each renewal restarts the `authorize` checks, so a client with unlimited renewals could keep postponing a
  * refusal.
  */
-const UNANSWERED_MAX = 16;
+export const SAVED_RENEWALS_MAX = 16;
 
 /** An admitted client's identity and expiry time, and the data needed to renew its credentials. */
 export interface Authorization {
@@ -120,7 +120,7 @@ export class Expiry implements SocketEvents {
         this.#serving.countRejection("unauthorized");
         return this.#socket.close(CLOSE.unauthorized, EXPIRED);
       }
-      if (mayRenew && this.#socket.send(encodeRenew()) && this.#unanswered < UNANSWERED_MAX) {
+      if (mayRenew && this.#socket.send(encodeRenew()) && this.#unanswered < SAVED_RENEWALS_MAX) {
         this.#unanswered++;
       }
       this.#wait();

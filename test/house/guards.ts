@@ -380,7 +380,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client stays in a forbidden channel by renewing its credentials again and again",
     file: "src/server/expiry.ts",
-    guard: "< UNANSWERED_MAX",
+    guard: "< SAVED_RENEWALS_MAX",
     instead: "< Infinity",
     testFile: "test/channel/rights.test.ts",
     testName:
@@ -490,7 +490,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients with many channels fill a node's memory by renewing their credentials again and again",
     file: "src/server/client_channels.ts",
-    guard: "const PACED_JOBS_MAX = 16;",
+    guard: "const PACED_JOBS_MAX = SAVED_RENEWALS_MAX;",
     instead: "const PACED_JOBS_MAX = Infinity;",
     testFile: "test/channel/bad_input.test.ts",
     testName:
