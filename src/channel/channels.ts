@@ -44,7 +44,10 @@ import { UserCloser } from "./user_closer.ts";
 
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
-/** Once `paceClose()` has ended this many subscriptions in one turn of the event loop, further connections wait. */
+/**
+ * How many subscriptions `paceClose()` ends per turn of the event loop. A connection is never split across
+ * turns.
+ */
 const TURN_LEAVES = 10_000;
 
 export interface ChannelsContext {

@@ -12,8 +12,8 @@ import type { ChannelPresence } from "./audiences.ts";
  */
 const TURN_FRAMES = 10_000;
 /**
- * How many bytes of events a watcher may fall behind. Checked each time this many bytes have been appended, so
- * a channel keeps at most twice as many. Clients can join and leave faster than a node can tell all watchers.
+ * How far a watcher may fall behind, in bytes of events. Clients can join and leave faster than a node can
+ * notify all watchers. The lag is checked only once per this many bytes, so it can reach twice this limit.
  */
 const LAG_BYTES_MAX = 8_388_608;
 /** The memory that an event takes in addition to its frame. */

@@ -169,7 +169,8 @@ export class Presence {
     else if (changed !== members) this.#members.set(channel, changed);
     this.#startGracePeriod(channel, change);
     this.#updateAttendance(channel, id);
-    // A new connection ends its person's grace period. This comes last, so that the return causes no `join`.
+    // A new connection cancels the grace period of its person. This must follow `#updateAttendance()`, which
+    // would otherwise report the reconnect as a `join`.
     if (change.previous !== undefined || !this.#gracePeriods.hasAny(channel)) return;
     const member = this.#member(id);
     if (member !== undefined) this.#gracePeriods.cancel(channel, member);

@@ -1,17 +1,19 @@
 /** The memory that a short request takes while it waits, in bytes. */
 const REQUEST_BYTES = 6_500;
-/** A long request counts as one more request for each 2 KiB, because the node keeps up to three copies of it. */
+/** Each 2 KiB of payload add 1 to a request's weight. The node keeps up to three copies of the payload. */
 const COUNTED_LENGTH = 2_048;
 /** The node is overloaded while this many requests wait. They take up to 130 MB. */
 const OVERLOAD_REQUESTS = 20_000;
-/** A client's share when the overload begins, besides one request for each channel that it may be in. */
+/**
+ * When the overload begins, each client may have this many requests waiting, plus `connectionChannelsMax`.
+ */
 const SHARE_REQUESTS = 1_000;
 /** A client may always have this many requests waiting. */
 const SHARE_MIN = 16;
-/** How many times the share halves while the requests beyond `OVERLOAD_REQUESTS` fill `spareBytes`. */
+/** How many times a client's share has halved when the excess requests have used up `spareBytes`. */
 const HALVINGS = 8;
 
-/** Returns as how many requests a request counts. `length` is the length of its payload. */
+/** Returns the weight of a request whose payload has this length. A short request weighs 1. */
 export function weightOf(length: number): number {
   return 1 + Math.floor(length / COUNTED_LENGTH);
 }
@@ -27,7 +29,7 @@ export class RequestLoad {
   readonly #halvingRequests: number;
   #count = 0;
 
-  /** `spareBytes` is roughly how much more memory the requests may take once the node is overloaded. */
+  /** `spareBytes` is the approximate memory budget for the requests that exceed `OVERLOAD_REQUESTS`. */
   constructor(connectionChannelsMax: number, spareBytes: number) {
     this.#firstShare = SHARE_REQUESTS + connectionChannelsMax;
     this.#halvingRequests = spareBytes / REQUEST_BYTES / HALVINGS;

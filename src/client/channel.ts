@@ -142,8 +142,8 @@ export class Channel implements ClientChannel {
     ];
     try {
       const listed: Member[] = JSON.parse(await this.#ask(TOPIC.members, this.name) as string);
-      // Continues in a new turn of the event loop. Deno delivers messages between microtasks, so an event could
-      // otherwise reach the application just before a list that lacks the change.
+      // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
+      // Otherwise, the application could get a `join` event, and then an older list without that member.
       await sleep(this.#settings.clock, 0);
       const stayed = listed.filter((member) => changes.get(personOf(member)) !== null);
       for (const member of stayed) changes.delete(personOf(member));

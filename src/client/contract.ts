@@ -188,8 +188,8 @@ export interface FlotillaClient extends AsyncDisposable {
    * 32 MiB for all clients together.
    *
    * Rejects with a FlotillaError:
-   * - `node-lost`: the client is now connected to another node or has ended, or its node has restarted or no
-   *   longer remembers the request. The request may have been handled.
+   * - `node-lost`: the client has moved to another node or has ended, or the node has restarted or has forgotten
+   *   the request. In each case, the request may have been handled.
    * - `timeout`, `aborted`: there was no reply in time. The request may have been handled.
    * - `handler-failed`: the server's handler threw an error, which only the server logs
    * - `too-large`: either the request exceeds the node's size limit, or the node handled the request but

@@ -90,7 +90,7 @@ type ResolvedAddress = { readonly audience: string; readonly except: string; rea
 /** A connection of this node that gets a message. */
 export type Recipient = Pick<LocalConnection, "connectionId" | "outbox">;
 
-/** Passes a message to its recipients. Returns undefined if the message has to wait and be attempted again. */
+/** Passes a message to its recipients. Returns undefined if the caller must try again later. */
 type Attempt = () => Published | undefined;
 
 interface Queued {
@@ -216,8 +216,9 @@ export class Publisher implements LinkService {
   // --- To other nodes ---
 
   /**
-   * Sends a message to a node. Resolves with its answer, or with `UNCONFIRMED` if none comes in time. A queued
-   * message is sent even after that, because nothing would tell the node's clients that they have missed it.
+   * Sends a message to a node. Resolves with its answer, or with `UNCONFIRMED` after a timeout. A timeout
+   * does not remove the message from the queue, because the node's clients would never learn that they missed
+   * it.
    */
   async #ask(
     nodeId: string,
@@ -347,7 +348,7 @@ export class Publisher implements LinkService {
 
   /**
    * Returns a function that queues a message in the recipients' outboxes. If the memory budget for clients is used
-   * up, or if the current turn has had its `TURN_COPIES`, the message waits until `deadline` at most.
+   * up, or if this turn has reached `TURN_COPIES`, the message waits until `deadline` at most.
    *
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.

@@ -19,8 +19,9 @@ import type { Identity, RouteOptions, Serving } from "./serving.ts";
  */
 const REQUEST_CHARACTERS_MAX = 4_096;
 /**
- * How many channels of a URL, or of a client that renews its credentials, are checked immediately. Further
- * channels are paced, because there can be thousands, and `messagesPerSecond` does not apply to them.
+ * How many channels are checked immediately when a client connects with `?channel=` or renews its
+ * credentials. The other checks are spread over later turns, because there can be thousands, and
+ * `messagesPerSecond` does not limit them.
  */
 const UNPACED_CHANNELS = 16;
 /**
@@ -194,7 +195,7 @@ export class ClientChannels {
     }
   }
 
-  /** Handles a request to subscribe. `length` is the length of its payload. */
+  /** Like `subscribe()`, but counts the request in `RequestLoad`. `length` is the length of its payload. */
   #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(length, () => this.subscribe(channel, presence), () => this.#unsubscribe(channel));
@@ -225,7 +226,8 @@ export class ClientChannels {
     const checkRight = async (): Promise<void> => {
       if (!this.#hasEnded) await this.#rights.check("presence", channel);
     };
-    // Keeps clients without rights out of the queue. A request that has to wait is checked again in its turn.
+    // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
+    // is checked again before it is answered.
     await checkRight();
     const listings = this.#listings ??= new Map<string, Promise<void>>();
     const members = (): Promise<string> => this.#members(channel);

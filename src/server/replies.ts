@@ -45,8 +45,8 @@ export class Replies {
   }
 
   /**
-   * Must be called for each new client. Until the first client connects, an earlier process with the same
-   * nodeId may have handled requests.
+   * Must be called for each new client. Only the first call matters: before it, a previous process with the
+   * same nodeId may have handled requests that this cache does not know.
    */
   clientConnected(): void {
     this.#completeSince = Math.min(this.#completeSince, this.#clock.now());

@@ -57,7 +57,9 @@ export interface Serving {
    * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
    */
   reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
-  /** All listeners of a node share this cache, because a client may repeat a request at any of them. */
+  /**
+   * The cache of replies. A node has only one, because a client may retry a request on another port or path.
+   */
   readonly replies: Replies;
   /**
    * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is

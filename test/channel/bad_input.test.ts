@@ -460,7 +460,8 @@ describe("a node on which 20,000 channel requests wait", () => {
     eve.sink.close = (code) => void codes.push(code);
     void eve.channels.renewed({});
     await sim.clock.advance(100);
-    // The first refusal ends the checks. Thousands of refusals would block the node.
+    // The node closes the socket once and skips the remaining checks. Refusing each channel would block the
+    // node.
     expect(codes).toEqual([1011]);
     await finish(Promise.resolve());
     await sim.stop();

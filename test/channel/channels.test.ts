@@ -79,7 +79,7 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
-  test("a publication that waits for its node to join counts a peer that is lost meanwhile as unknown", async () => {
+  test("publish() on a starting node reports `unknown` if a peer is lost before the node has joined", async () => {
     await using it = await world();
     const { sim, a } = it;
     const alice = a.connect("alice");
@@ -1432,7 +1432,7 @@ describe("a node that does not answer", () => {
     expect(heard).toBeLessThan(50);
   });
 
-  test("a publication that waits for a full lane still arrives if the node is suspect for a moment", async () => {
+  test("a queued publication still arrives if the receiving node is briefly suspect", async () => {
     await using it = await world();
     const { sim, a, c } = it;
     const heard: number[] = [];

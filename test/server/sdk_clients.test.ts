@@ -277,7 +277,7 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
   expect(handled).toBe(1);
 });
 
-test("a node that has waited for its port does not handle a request that its previous process may have handled", async () => {
+test("a restarted node that begins to listen late refuses a retry that its previous process may have handled", async () => {
   const clock = new SimClock();
   const replies = new Replies(clock);
   await clock.advance(30_000);
