@@ -108,7 +108,7 @@ export class Channels {
     this.requestLoad = new RequestLoad(options.connectionChannelsMax, memory.bytesMax);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
-    this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));
+    this.#feeds = new Feeds(clock, (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed));
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
     this.#publisher = new Publisher({
@@ -463,7 +463,7 @@ export class Channels {
    * Sends an SDK client a `presence` or `missed` frame. If the outbox is full, drops the frame and sends a
    * single `missed` frame once the outbox is writable, so that the client reloads the member list.
    */
-  #notify(outbox: Outbox, frame: Bytes): void {
+  #notify(outbox: Outbox, frame: Bytes, isDelayed = false): void {
     outbox.sendOnce(frame, frame.byteLength, (outcome) => {
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
       this.#lagging.add(outbox);
@@ -471,7 +471,7 @@ export class Channels {
         this.#lagging.delete(outbox);
         this.#notify(outbox, encodeMissed());
       });
-    });
+    }, isDelayed);
   }
 
   // --- Listeners of this process ---

@@ -44,6 +44,9 @@ interface Watcher {
   position: Position;
 }
 
+/** Sends a frame to a client. For `isDelayed`, see `Outbox.sendOnce`. */
+type Send = (outbox: Outbox, frame: Bytes, isDelayed: boolean) => void;
+
 /**
  * Sends `join` and `leave` events to SDK clients, spread over turns of the event loop. If a node with 3,000
  * members dies while 3,000 clients watch, there are nine million frames to send. Sending them in one turn
@@ -51,11 +54,11 @@ interface Watcher {
  */
 export class Feeds {
   readonly #jobs: PacedJobs;
-  readonly #send: (outbox: Outbox, frame: Bytes) => void;
+  readonly #send: Send;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
 
-  constructor(clock: Clock, send: (outbox: Outbox, frame: Bytes) => void) {
+  constructor(clock: Clock, send: Send) {
     this.#jobs = new PacedJobs(clock, TURN_FRAMES);
     this.#send = send;
   }
@@ -131,7 +134,9 @@ export class Feeds {
     for (; watcher.position.event !== undefined; frames++) {
       const { frame, next } = watcher.position.event;
       watcher.position = next;
-      this.#send(watcher.outbox, frame);
+      // Several pending events may be a part of a larger burst. The node spreads the `leave` events of a lost
+      // node, or of grace periods that end together, over several turns before they even reach this feed.
+      this.#send(watcher.outbox, frame, frames > 0);
     }
     return frames;
   }
