@@ -21,6 +21,9 @@ export const CLIENT_MEMORY_DEFAULTS: ClientMemoryOptions = {
  */
 export const SLOW_MS = 1_000;
 
+/** How often the node checks that its event loop is running, in ms: see `#activeMs()`. */
+const TICK_MS = 100;
+
 /** A new client is accepted only if at least 1/8 of the memory budget is free. */
 const CLIENT_SHARE = 8;
 
@@ -41,6 +44,7 @@ export interface Consumer {
  * began. Unlike an idle timeout, this also detects a client that reads steadily but too slowly.
  */
 interface Round {
+  /** When the round began, as a value of `#activeMs()`. */
   readonly since: number;
   /** The round ends when the consumer's `takenBytes` reaches this value. */
   readonly until: number;
@@ -53,13 +57,18 @@ interface Round {
 export class ClientMemory extends ByteBudget {
   /** A consumer that buffers at most this many bytes is never evicted, and need not call `progressed()`. */
   readonly sparedBytes: number;
-  readonly #clock: Pick<Clock, "now">;
+  readonly #clock: Pick<Clock, "now" | "timer">;
   /**
    * Each consumer's current `Round`, oldest first. The first entry therefore belongs to the slowest consumer.
    */
   readonly #rounds = new Map<Consumer, Round>();
+  /** The value of `since` of the newest round. */
+  #latestSince = 0;
+  /** The values of `Clock.now()` and of `#activeMs()` at the last tick. */
+  #lastTick = { at: -Infinity, activeMs: 0 };
+  #isTicking = false;
 
-  constructor(bytesMax: number, clock: Pick<Clock, "now">) {
+  constructor(bytesMax: number, clock: Pick<Clock, "now" | "timer">) {
     super(bytesMax);
     this.sparedBytes = bytesMax / SPARED_SHARE;
     this.#clock = clock;
@@ -72,7 +81,7 @@ export class ClientMemory extends ByteBudget {
   makeRoom(bytes: number): boolean {
     while (!this.fits(bytes)) {
       const [slowest] = this.#rounds;
-      if (slowest === undefined || this.#clock.now() - slowest[1].since < SLOW_MS) return false;
+      if (slowest === undefined || this.#activeMs() - slowest[1].since < SLOW_MS) return false;
       this.#rounds.delete(slowest[0]);
       slowest[0].makeRoom();
     }
@@ -100,12 +109,31 @@ export class ClientMemory extends ByteBudget {
     if (round !== undefined && takenBytes < round.until) return round.until;
     if (round !== undefined) this.#rounds.delete(consumer);
     if (takenBytes >= sentBytes) return 0;
-    this.#rounds.set(consumer, { since: this.#clock.now(), until: sentBytes });
+    this.#latestSince = this.#activeMs();
+    this.#rounds.set(consumer, { since: this.#latestSince, until: sentBytes });
+    if (!this.#isTicking) this.#tick();
     return sentBytes;
   }
 
   /** Must be called when a consumer holds no memory any more. */
   ended(consumer: Consumer): void {
     this.#rounds.delete(consumer);
+  }
+
+  /**
+   * Returns the time by which rounds are measured, in ms. A long turn of the event loop counts as two ticks at
+   * most. Sockets send nothing while the node is blocked, so even the fastest client would otherwise seem slow.
+   */
+  #activeMs(): number {
+    const { at, activeMs } = this.#lastTick;
+    return activeMs + Math.min(this.#clock.now() - at, 2 * TICK_MS);
+  }
+
+  /** Keeps `#activeMs()` advancing until every round has ended or has lasted `SLOW_MS`. */
+  #tick(): void {
+    const activeMs = this.#activeMs();
+    this.#lastTick = { at: this.#clock.now(), activeMs };
+    this.#isTicking = this.#rounds.size > 0 && activeMs - this.#latestSince < SLOW_MS;
+    if (this.#isTicking) this.#clock.timer(TICK_MS, () => this.#tick());
   }
 }

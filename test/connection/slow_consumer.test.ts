@@ -216,6 +216,23 @@ describe("the memory for all clients", () => {
     expect(memory.used).toBe(0);
   });
 
+  test("the time during which the node itself is blocked does not make a client slow", async () => {
+    const clock = new SimClock();
+    const view = clock.view();
+    const node = new Outboxes(view, { clientBytesMax: 200 * KIB });
+    const sink = new FakeSink(view, 0);
+    node.open(sink).send(new Uint8Array(60 * KIB), 60 * KIB, () => {});
+    view.pause();
+    await clock.advance(3_000);
+    expect(node.memory.makeRoom(60 * KIB)).toBe(false);
+    view.resume();
+    await clock.advance(500);
+    expect(node.memory.makeRoom(60 * KIB)).toBe(false);
+    await clock.advance(5_000);
+    expect(clock.timers).toBe(0);
+    expect([node.memory.makeRoom(60 * KIB), sink.closedWith?.code]).toEqual([true, 4008]);
+  });
+
   test("when the shared client memory is full and no client is slow, new messages end with the outcome `backpressure`", async () => {
     const { clock, outboxes, sinks, send } = clients([100, 100]);
     expect([send(0, 60), send(1, 60)]).toEqual([[], ["backpressure"]]);
