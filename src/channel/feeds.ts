@@ -12,6 +12,11 @@ import type { ChannelPresence } from "./audiences.ts";
  */
 const TURN_FRAMES = 10_000;
 /**
+ * After sending this many frames, a channel lets the other channels send. If channels took turns after each
+ * watcher, a channel with one pending event would wait for a busy channel's whole backlog.
+ */
+const STEP_FRAMES = 1_000;
+/**
  * How far a watcher may fall behind, in bytes of events. Clients can join and leave faster than a node can
  * notify all watchers. The lag is checked only once per this many bytes, so it can reach twice this limit.
  */
@@ -32,8 +37,12 @@ interface Position {
  */
 interface Feed {
   readonly watchers: Map<ConnectionSink, Watcher>;
-  /** The watchers that have been sent all events. The other watchers are waiting in a `#fanOut` job. */
+  /** The watchers that have been sent all events. */
   readonly upToDate: Set<Watcher>;
+  /** The other watchers, in the order in which `#fanOut()` will serve them. */
+  readonly behind: Set<Watcher>;
+  /** Whether the feed has a `#fanOut()` job. With several jobs, it would get more than its share of each turn. */
+  hasJob: boolean;
   readonly stop: Unsubscribe;
   end: Position;
 }
@@ -68,6 +77,8 @@ export class Feeds {
     const feed: Feed = this.#feeds.get(name) ?? {
       watchers: new Map(),
       upToDate: new Set(),
+      behind: new Set(),
+      hasJob: false,
       stop: presence.watch((event, member) => this.#append(feed, encodePresence(name, event, member))),
       end: { offset: 0 },
     };
@@ -85,7 +96,8 @@ export class Feeds {
     const { feed } = watcher;
     feed.watchers.delete(sink);
     feed.upToDate.delete(watcher);
-    // A `#fanOut` job may still refer to the watcher, whose position would keep all later events in memory.
+    feed.behind.delete(watcher);
+    // A paused `#fanOut()` may still refer to the watcher, whose position would keep all later events in memory.
     watcher.position = { offset: 0 };
     if (feed.watchers.size > 0) return;
     feed.stop();
@@ -99,9 +111,9 @@ export class Feeds {
   }
 
   stop(): void {
-    for (const { stop, watchers } of this.#feeds.values()) {
+    for (const { stop, behind } of this.#feeds.values()) {
       stop();
-      watchers.clear();
+      behind.clear();
     }
   }
 
@@ -112,20 +124,28 @@ export class Feeds {
     feed.end = next;
     if (next.offset % LAG_BYTES_MAX < offset % LAG_BYTES_MAX) skipAhead(feed);
     if (feed.upToDate.size === 0) return;
-    const job = this.#fanOut(feed, [...feed.upToDate]);
+    for (const watcher of feed.upToDate) feed.behind.add(watcher);
     feed.upToDate.clear();
+    if (feed.hasJob) return;
+    feed.hasJob = true;
     // Sends in a microtask, after the current membership change has finished. Sending can evict a slow
     // client, which would start another membership change.
-    queueMicrotask(() => this.#jobs.run(job));
+    queueMicrotask(() => this.#jobs.run(this.#fanOut(feed)));
   }
 
-  *#fanOut(feed: Feed, watchers: readonly Watcher[]): Job {
-    for (const watcher of watchers) {
-      const isRemoved = feed.watchers.get(watcher.outbox.sink) !== watcher;
-      if (isRemoved) continue;
+  *#fanOut(feed: Feed): Job {
+    let frames = 0;
+    // The loop also visits the watchers that fall behind again while it runs.
+    for (const watcher of feed.behind) {
+      feed.behind.delete(watcher);
       feed.upToDate.add(watcher);
-      yield this.#catchUp(watcher);
+      frames += this.#catchUp(watcher);
+      if (frames < STEP_FRAMES) continue;
+      yield frames;
+      frames = 0;
     }
+    feed.hasJob = false;
+    yield frames;
   }
 
   /** Sends a watcher its pending events, and returns their number. */

@@ -512,6 +512,40 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   expect(received).toEqual(["missed", ...many.slice(many.length - received.length + 1)]);
 });
 
+test("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
+  const clock = new SimClock();
+  const frames = { busy: 0, quiet: 0 };
+  const quietOutboxes = new Set<Outbox>();
+  const feeds = new Feeds(clock, (outbox) => void frames[quietOutboxes.has(outbox) ? "quiet" : "busy"]++);
+  /** Adds 1,000 watchers to a channel. Returns a function that emits a `join` there. */
+  const watched = (name: string): () => void => {
+    let emit: (event: "join", member: Member) => void = () => {};
+    const watch = (listener: typeof emit) => {
+      emit = listener;
+      return () => {};
+    };
+    for (let count = 0; count < 1_000; count++) {
+      const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
+      if (name === "quiet") quietOutboxes.add(outbox);
+      feeds.add(name, { members: () => [], watch }, outbox);
+    }
+    return () => emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
+  };
+  const [joinBusy, joinQuiet] = [watched("busy"), watched("quiet")];
+  const turn = async (): Promise<void> => {
+    for (let count = 0; count < 50; count++) joinBusy();
+    let hasEnded = false;
+    clock.timer(0, () => hasEnded = true);
+    await clock.runUntil(() => hasEnded);
+  };
+  for (let count = 0; count < 50; count++) await turn();
+  joinQuiet();
+  for (let count = 0; count < 3; count++) await turn();
+  expect(frames.quiet).toBe(1_000);
+  await clock.advance(1);
+  expect(frames.busy).toBe(53 * 50 * 1_000);
+});
+
 test("encodePublish() writes the format of the message, the length of the channel's name, the name, and the message", () => {
   expect(encodePublish("ä", "x")).toEqual(new Uint8Array([1, 2, ...utf8("äx")]));
 });
