@@ -104,10 +104,10 @@ export class Feeds {
     this.#feeds.delete(name);
   }
 
-  /** Sends the pending events of channel `name` to one client now. */
-  flush(name: string, sink: ConnectionSink): void {
+  /** Sends the pending events of channel `name` to one client now, and returns their number. */
+  flush(name: string, sink: ConnectionSink): number {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
-    if (watcher !== undefined) this.#catchUp(watcher);
+    return watcher === undefined ? 0 : this.#catchUp(watcher);
   }
 
   stop(): void {

@@ -13,6 +13,8 @@ import type { Feeds } from "./feeds.ts";
 const PAGE_MEMBERS = 1_000;
 /** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
+/** Sending one presence event counts as encoding this many characters. */
+const EVENT_CHARACTERS = 100;
 
 export interface PageQuery {
   readonly audience: string;
@@ -86,8 +88,9 @@ export class MemberLists {
       this.#paced(() => {
         checkWanted();
         // Sends the pending `join` and `leave` events first, because the list already includes these changes.
-        this.#feeds.flush(name, sink);
-        return JSON.stringify(presence?.members() ?? listed);
+        const events = this.#feeds.flush(name, sink);
+        const text = JSON.stringify(presence?.members() ?? listed);
+        return { text, cost: text.length + events * EVENT_CHARACTERS };
       });
     // All channels share one encoding queue. Each channel has at most one member list in that queue, so many
     // requests for one channel cannot starve the other channels.
@@ -110,14 +113,14 @@ export class MemberLists {
     return await this.#sharedListing(name);
   }
 
-  /** Adds `encode` to the encoding queue, and resolves with its result. */
-  #paced(encode: () => string): Promise<string> {
+  /** Adds `encode` to the encoding queue, and resolves with the text that it returns. */
+  #paced(encode: () => { readonly text: string; readonly cost: number }): Promise<string> {
     const { promise, resolve, reject } = Promise.withResolvers<string>();
     function* job(): Job {
       try {
-        const text = encode();
+        const { text, cost } = encode();
         resolve(text);
-        yield text.length;
+        yield cost;
       } catch (thrown) {
         reject(thrown);
       }

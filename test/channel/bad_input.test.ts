@@ -208,6 +208,26 @@ describe("a client", () => {
     },
   );
 
+  test("watchers that are far behind cannot get all their events in one turn by calling members()", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    const { serving } = node.cluster;
+    const clients = Array.from({ length: 50 }, (_, index) => `client-${index}`)
+      .map((id) => new ClientChannels(serving, undefined, id, node.connect(id), {}));
+    await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
+    const mallory = node.connect("mallory");
+    for (let count = 0; count < 1_000; count++) {
+      void serving.channels.subscribe("mallory", mallory, "room", {});
+      serving.channels.unsubscribe("mallory", mallory, "room");
+    }
+    const lists = Promise.all(clients.map((client) => client.answer(request(TOPIC.members, "room"))));
+    await sim.clock.runUntil(() => true);
+    expect(node.cluster.stats().messagesOut).toBeLessThan(30_000);
+    await sim.settle(lists);
+    expect(node.cluster.stats().messagesOut).toBeGreaterThan(100_000);
+    await sim.stop();
+  });
+
   test("clients that ask for the members of a channel without presence in one turn share a few queries", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
