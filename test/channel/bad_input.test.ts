@@ -296,17 +296,21 @@ describe("a client", () => {
 
   test("leave events that a node spreads over several turns do not close a watcher as slow", async () => {
     const sim = new SimCluster(3);
-    const node = await sim.node("a", { channels: { room: { presence: true, leaveDelayMs: 10 } } });
-    const ids = Array.from({ length: 21_000 }, (_, index) => `client-${index}`);
+    const channels = { room: { presence: true, leaveDelayMs: 0 } };
+    const node = await sim.node("a", { channels, outboxBytesMax: 10_000 });
+    const ids = Array.from({ length: 300 }, (_, index) => `client-${index}`);
     for (const id of ids) node.connect(id);
     await sim.settle(Promise.all(ids.map((id) => node.cluster.channel("room").add(id))));
-    const alice = node.connect("alice", 10_000);
+    const alice = node.connect("alice", 100);
     await sim.settle(
       new ClientChannels(node.cluster.serving, undefined, "alice", alice, {}).subscribe("room", true),
     );
-    for (const id of ids) node.cluster.unregisterConnection(id);
+    while (ids.length > 0) {
+      for (const id of ids.splice(0, 100)) node.cluster.unregisterConnection(id);
+      await sim.clock.advance(1);
+    }
     await sim.clock.advance(1_000);
-    expect([alice.closedWith, alice.received.length]).toEqual([undefined, 21_000]);
+    expect([alice.closedWith, alice.received.length]).toEqual([undefined, 300]);
     await sim.stop();
   });
 
