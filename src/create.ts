@@ -154,7 +154,7 @@ export function servable(
     turnAway: (endpoint, ownId, requestUrl) => cluster.turnAway(endpoint, ownId, requestUrl),
     makeRoomForClient: () => cluster.makeRoomForClient(),
     clientFrame: (connectionId, frame) => cluster.clientFrame(connectionId, frame),
-    reply: (connectionId, sink, frame) => cluster.reply(connectionId, sink, frame),
+    reply: (connectionId, sink, frame, isDelayed) => cluster.reply(connectionId, sink, frame, isDelayed),
     replies: new Replies(clock),
     handling: (handled) => cluster.handling(handled),
     channels: cluster.clientChannels,

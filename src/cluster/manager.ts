@@ -444,14 +444,14 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /** See `Serving.reply`. */
-  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void> {
+  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>, isDelayed = false): Promise<void> {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
     // Uses `then()` because `await frame` would keep the original reply in memory, even after the code below
     // has replaced that reply with a short error.
     return frame.then(async (reply) => {
-      if (!outbox.sendReply(reply)) {
+      if (!outbox.sendReply(reply, isDelayed)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
         // exhaust memory.
         reply = withoutData(reply);

@@ -256,6 +256,10 @@ export class Outbox implements Consumer {
     isDelayed = false,
   ): void {
     if (this.#state !== "open") return done("closed");
+    this.#acceptOnce(data, bytes, done, isDelayed);
+  }
+
+  #acceptOnce(data: string | Bytes, bytes: number, done: Entry["done"], isDelayed: boolean): void {
     this.#accept(data, bytes, done, Infinity, true, true);
     if (isDelayed && this.#burst !== undefined) this.#burst.isDelayed = true;
   }
@@ -299,12 +303,12 @@ export class Outbox implements Consumer {
   /**
    * Sends the reply to a request of an SDK client. Also works after `finish()`, because the client then still
    * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
-   * must then pass a short reply to `queueReply()`.
+   * must then pass a short reply to `queueReply()`. For `isDelayed`, see `sendOnce()`.
    */
-  sendReply(frame: Bytes): boolean {
+  sendReply(frame: Bytes, isDelayed = false): boolean {
     let isRefused = false;
     const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
-    if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true, true);
+    if (this.#takesReplies) this.#acceptOnce(frame, frame.byteLength, done, isDelayed);
     return !isRefused;
   }
 

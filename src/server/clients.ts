@@ -401,13 +401,15 @@ class Client implements ConnectionSink {
   }
 
   #request(request: RequestFrame): Promise<void> {
+    const isMemberList = request.topic === TOPIC.members;
     // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
-    const frame = request.topic === TOPIC.members
+    const frame = isMemberList
       ? this.#answer(request).then((data) => encodeReply(request.number, data))
       : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     this.#cluster.serving.handling(frame);
-    return this.#cluster.serving.reply(this.#connectionId, this, frame);
+    // The node spreads member lists over several turns, which must not count as slowness of the client.
+    return this.#cluster.serving.reply(this.#connectionId, this, frame, isMemberList);
   }
 
   #answer(request: RequestFrame): Promise<string | Uint8Array | FlotillaError> {

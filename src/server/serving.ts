@@ -54,9 +54,15 @@ export interface Serving {
   /**
    * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
    * is not moved to another node. Resolves when the reply was sent or the client has disconnected. If the
-   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
+   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error. For
+   * `isDelayed`, see `Outbox.sendOnce`.
    */
-  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>): Promise<void>;
+  reply(
+    connectionId: string,
+    sink: ConnectionSink,
+    frame: Promise<Bytes>,
+    isDelayed?: boolean,
+  ): Promise<void>;
   /**
    * The cache of replies. A node has only one, because a client may retry a request on another port or path.
    */

@@ -6,6 +6,7 @@ import { MemberLists } from "../../src/channel/member_lists.ts";
 import {
   decodeToClient,
   encodePublish,
+  encodeRequest,
   type Member,
   type RequestFrame,
   TOPIC,
@@ -225,6 +226,41 @@ describe("a client", () => {
     expect(node.cluster.stats().messagesOut).toBeLessThan(30_000);
     await sim.settle(lists);
     expect(node.cluster.stats().messagesOut).toBeGreaterThan(100_000);
+    await sim.stop();
+  });
+
+  test("member lists that a node spreads over several turns do not close a client as slow", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { "*": { presence: true } } });
+    const rooms = ["1", "2", "3", "4"];
+    const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+    for (const id of ids) node.connect(id);
+    const info = "x".repeat(1_000);
+    await sim.settle(
+      Promise.all(rooms.flatMap((room) => ids.map((id) => node.cluster.channel(room).add(id, { info })))),
+    );
+    const sink = new FakeSink(node.clock, 10_000);
+    const alice = opener(
+      node.cluster,
+      {},
+      { admitted: true, connectionId: "alice", ownId: false, identity: {}, expiresAt: Infinity },
+      {
+        url: "ws://a/ws",
+        headers: new Headers(),
+        isSdk: true,
+        remote: undefined,
+        messageBytesMax: 100,
+        closeCount: 0,
+      },
+    )(Object.assign(sink, { terminate() {} }));
+    sink.onDrain = () => alice.drain?.();
+    rooms.forEach((room, number) =>
+      alice.message(encodeRequest({ ...request(TOPIC.members, room), number }))
+    );
+    await sim.clock.advance(1_000);
+    const lists = sink.received.filter(({ length }) => length > 1_000_000);
+    expect([sink.closedWith, lists.length]).toEqual([undefined, 4]);
+    alice.close(1000, "");
     await sim.stop();
   });
 
