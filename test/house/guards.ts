@@ -497,6 +497,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a client that renews its credentials faster than the node checks its channels is closed with 1011",
   },
   {
+    harm: "hundreds of clients block a node by sending a burst of messages at the same time",
+    file: "src/server/sockets/pace.ts",
+    guard: "this.#isTurnOver = this.#clock.now() > this.#lateAt;",
+    instead: "",
+    testFile: "test/server/limits.test.ts",
+    testName: "further messages wait for later turns, in order",
+  },
+  {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield leaves;",

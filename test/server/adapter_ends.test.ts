@@ -224,6 +224,33 @@ test("the server keeps sending pongs to a throttled SDK client, and does not ter
   expect(checked(2)).toEqual([encodePong()]);
 });
 
+test("a socket handles its waiting messages at once, in order, if they would take more than 128 MiB", () => {
+  const nothing = (): void => {};
+  const raw: RawSocket = {
+    bufferedBytes: 0,
+    send: () => true,
+    close: nothing,
+    terminate: nothing,
+    ping: () => true,
+    pause: () => true,
+    resume: nothing,
+  };
+  const lengths: number[] = [];
+  // Each message takes a second, and no timer fires.
+  const clock = Object.assign(new SimClock().view(), { now: () => lengths.length * 1_000 });
+  const pace = new Pace(clock, resolveLimits());
+  const events = { ...NO_EVENTS, message: ({ length }: string | Uint8Array) => void lengths.push(length) };
+  const upgrade = { open: () => events, messageBytesMax: 2_000_000, visit: undefined };
+  const socket = new ServerSocket(raw, upgrade, { clock, logger: silentLogger }, pace, nothing);
+  socket.start();
+  const bytes = new Uint8Array(2_000_000);
+  const sent = Array.from({ length: 262 }, (_, index) => 1_000_000 + index);
+  for (const length of sent.slice(0, -1)) socket.received(bytes.subarray(0, length));
+  expect(lengths.length).toBe(127);
+  socket.received(bytes.subarray(0, sent.at(-1)));
+  expect([lengths, pace.backlogMemory.used]).toEqual([sent, 0]);
+});
+
 describe("handlers that fail", () => {
   test.each(["/throws", "/rejects"])(
     "a socket is closed with 1011 when its handler throws or rejects, and other sockets stay open (%s)",

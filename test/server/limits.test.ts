@@ -2,6 +2,7 @@
 import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
 import { encodeCredit, encodeMessage, SUBPROTOCOL } from "../../src/client_protocol.ts";
+import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import type { Listener, RemoteAddress } from "../../src/server/contract.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
@@ -241,6 +242,68 @@ describe("limits", () => {
     while (now < 10_000 && flooding.use(1_000, 65_536) === 0) now += 200;
     expect(now).toBeLessThan(1_000);
     expect(new Allowance(pace).use(1, 100)).toBe(0);
+  });
+
+  describe.each([...ADAPTERS])("once a turn of the event loop is too long (%s)", (adapter) => {
+    const texts = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+
+    /** Sends `texts` to a server that needs 1 ms for each. No timer fires until the test calls `advanceUntil()`. */
+    async function flooded(isClosing = false) {
+      const clock = new SimClock();
+      let busyMs = 0;
+      const view = Object.assign(clock.view(), { now: () => clock.now() + busyMs });
+      const fixture = await AdapterFixture.start(30_000, view, {}, adapter);
+      const { client, served } = await fixture.raw("/plain");
+      const advanceUntil = (what: string, condition: () => boolean): Promise<void> =>
+        until(what, async () => {
+          await clock.advance(50);
+          return condition();
+        });
+      ends.push(async () => {
+        client.destroy();
+        let isClosed = false;
+        void fixture.listener.close().then(() => isClosed = true);
+        await advanceUntil("the listener has closed", () => isClosed);
+      });
+      served.onMessage = () => void busyMs++;
+      // Uses one write, so that the server reads all messages at once.
+      const frameOf = (text: string): number[] => [0x81, 0x80 | text.length, 0, 0, 0, 0, ...utf8(text)];
+      client.sendRaw(Uint8Array.from(texts.flatMap(frameOf)));
+      if (isClosing) client.sendClose(1000);
+      await until("messages have arrived", () => served.messages.length > 100);
+      await fixture.roundTrip();
+      expect(served.messages.length).toBeLessThan(300);
+      return { client, served, advanceUntil };
+    }
+
+    test("further messages wait for later turns, in order", async () => {
+      const { client, served, advanceUntil } = await flooded();
+      client.send(OPCODE.text, "later");
+      await advanceUntil("all messages are handled", () => served.messages.length > texts.length);
+      expect(served.messages).toEqual([...texts, "later"]);
+    });
+
+    test("the close event follows the waiting messages", async () => {
+      const { served, advanceUntil } = await flooded(true);
+      await advanceUntil("the socket has closed", () => served.closes.length > 0);
+      expect([served.messages, served.closes]).toEqual([texts, [{ code: 1000, reason: "" }]]);
+    });
+
+    test("the waiting messages are handled at once if the server closes the socket", async () => {
+      const { served } = await flooded(true);
+      served.socket.close(4409, "");
+      await until("the socket has closed", () => served.closes.length > 0);
+      expect(served.messages).toEqual(texts);
+    });
+
+    test("the waiting messages are dropped after one whose handler has failed", async () => {
+      const { served, advanceUntil } = await flooded(true);
+      served.onMessage = (text) => {
+        if (text === "500") throw new Error("thrown on purpose");
+      };
+      await advanceUntil("the socket has closed", () => served.closes.length > 0);
+      expect(served.messages).toEqual(texts.slice(0, 501));
+    });
   });
 
   test("before a node shuts down, it handles the messages that its clients have sent", async () => {

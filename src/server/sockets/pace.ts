@@ -1,4 +1,6 @@
+import { ByteBudget } from "../../lib/byte_budget.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { Deque } from "../../lib/deque.ts";
 import type { ResolvedLimits } from "../limits.ts";
 
 /** The burst allowance, in ms. A client may send in one burst what its rate limits allow in this time. */
@@ -15,12 +17,18 @@ const LATE_MS = 50;
  * values.
  */
 const SHARE_MIN = 0.01;
+/** How many messages the server handles between two checks of whether the turn has become too long. */
+export const STEP_MESSAGES = 64;
+/** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
+const BACKLOG_BYTES_MAX = 134_217_728;
 
 /**
  * The per-client rate limits of a listener. They are lowered while the event loop is overloaded, so that
  * health checks and messages from other nodes are not delayed. Low-traffic clients are unaffected.
  */
 export class Pace {
+  /** The memory budget for messages that wait for a later turn. */
+  readonly backlogMemory: ByteBudget = new ByteBudget(BACKLOG_BYTES_MAX);
   readonly #clock: Clock;
   readonly #limits: ResolvedLimits;
   #share = 1;
@@ -28,6 +36,11 @@ export class Pace {
   /** The time after which `#test` counts as late, in `Clock.now()` milliseconds. */
   #lateAt = 0;
   #isBusy = false;
+  #messages = 0;
+  /** Whether the current turn of the event loop was found to be too long. */
+  #isTurnOver = false;
+  /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
+  readonly #steps = new Deque<() => void>();
 
   constructor(clock: Clock, limits: ResolvedLimits) {
     this.#clock = clock;
@@ -61,9 +74,30 @@ export class Pace {
     if (this.#test === undefined) this.#testLater();
   }
 
+  /**
+   * Called for each message of a client. Returns true if the message should wait, because the current turn of the
+   * event loop is too long. The rate limits cannot prevent that, because hundreds of clients may each send a burst.
+   */
+  isTurnOver(): boolean {
+    if (++this.#messages === STEP_MESSAGES) {
+      this.#messages = 0;
+      this.busy();
+      this.#isTurnOver = this.#clock.now() > this.#lateAt;
+    }
+    return this.#isTurnOver;
+  }
+
+  /** Calls `step` when the node has time again. `step` should handle at most `STEP_MESSAGES` messages. */
+  later(step: () => void): void {
+    this.#steps.pushBack(step);
+    this.busy();
+  }
+
   stop(): void {
     this.#test?.cancel();
     this.#test = undefined;
+    this.#steps.clear();
+    this.#isTurnOver = false;
   }
 
   #testLater(): void {
@@ -74,7 +108,14 @@ export class Pace {
       this.#test = undefined;
       if (this.#isBusy || this.#share < 1) this.#testLater();
       this.#isBusy = false;
+      this.#runSteps();
     });
+  }
+
+  #runSteps(): void {
+    while (this.#steps.size > 0 && this.#clock.now() <= this.#lateAt) this.#steps.popFront()?.();
+    this.#isTurnOver = this.#steps.size > 0;
+    if (this.#isTurnOver) this.busy();
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Timer } from "../../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
 import { cutReason, sendableCode } from "../../lib/close_frame.ts";
+import { Deque } from "../../lib/deque.ts";
 import { describeThrown, reasonOf } from "../../lib/errors.ts";
 import { NODE_PING_SHARE } from "../../lib/heartbeat.ts";
 import type { Socket, SocketEvents } from "../../lib/socket.ts";
@@ -9,7 +10,7 @@ import { utf8Length } from "../../lib/utf8_length.ts";
 import type { ClientSettings } from "../contract.ts";
 import type { Visit } from "./connection_limiter.ts";
 import type { WantedUpgrade } from "./exchange.ts";
-import { Allowance, type Pace } from "./pace.ts";
+import { Allowance, type Pace, STEP_MESSAGES } from "./pace.ts";
 
 /** How long the client may take to answer a close frame. After that, the socket is terminated. */
 export const CLOSE_TIMEOUT_MS = 5_000;
@@ -24,6 +25,8 @@ const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
  * about 1.5 KB, but a higher value would leave too little room for the 10,000 requests that the SDK allows.
  */
 const UNHANDLED_OVERHEAD_BYTES = 1_024;
+/** The memory that a message in a `Backlog` takes in addition to its length, in bytes. */
+const BACKLOG_OVERHEAD_BYTES = 200;
 /** How many pings a client may send while its send buffer is never empty. Their pongs take up to 1 MiB. */
 const BUFFERED_PONGS_MAX = 8_192;
 /** How many times each socket is checked within `heartbeatTimeoutMs`. */
@@ -48,6 +51,17 @@ export interface RawSocket {
    */
   pause(): boolean;
   resume(): void;
+}
+
+/** The messages of a client that arrived during a long turn of the event loop, and wait for a later one. */
+interface Backlog {
+  readonly messages: Deque<string | Bytes>;
+  /** How much of `Pace.backlogMemory` the backlog has taken. */
+  bytes: number;
+  /** How many times `close()` has been called since the first message began to wait. */
+  closeCalls: number;
+  /** Set if the socket has closed. The close event follows the last message. */
+  end?: { readonly code: number; readonly reason: string };
 }
 
 /**
@@ -87,6 +101,8 @@ export class ServerSocket implements Socket {
    */
   #rest: Timer | undefined;
   #unhandledBytes = 0;
+  /** Undefined if no message waits. Reading is paused while messages wait. */
+  #backlog: Backlog | undefined;
   /** The number of pings since the send buffer was last seen empty. */
   #bufferedPongs = 0;
   #paused = false;
@@ -159,6 +175,12 @@ export class ServerSocket implements Socket {
   }
 
   close(code: number, reason: string): void {
+    if (this.#backlog !== undefined) {
+      // The waiting messages arrived before the close, so they must not be lost. They cannot wait any longer,
+      // because the client may be about to continue on a new connection.
+      this.#backlog.closeCalls++;
+      queueMicrotask(() => this.#handleBacklog(Infinity));
+    }
     // Flushes first. A closing socket emits no `drain` event, so messages flushed later would never be
     // reported as sent.
     this.uncork();
@@ -221,6 +243,52 @@ export class ServerSocket implements Socket {
   received(data: string | Uint8Array<ArrayBuffer>): void {
     if (this.#state !== "open") return;
     this.#silentChecks = 0;
+    if (this.#postpone(data)) return;
+    this.#handleBacklog(Infinity);
+    if (this.#state === "open") this.#handleMessage(data);
+  }
+
+  /** Adds a message to the backlog if the message should wait, and can. Returns whether it was added. */
+  #postpone(data: string | Bytes): boolean {
+    const pace = this.#pace;
+    if (pace === undefined || (this.#backlog === undefined && !pace.isTurnOver())) return false;
+    const bytes = data.length + BACKLOG_OVERHEAD_BYTES;
+    if (!pace.backlogMemory.fits(bytes)) return false;
+    if (this.#backlog === undefined) {
+      // If the runtime cannot stop reading, one client could fill the whole budget.
+      if (!this.#raw.pause()) return false;
+      this.#backlog = { messages: new Deque(), bytes: 0, closeCalls: 0 };
+      this.#pauseOrResume();
+      pace.later(() => this.#handleBacklog(STEP_MESSAGES));
+    }
+    pace.backlogMemory.add(bytes);
+    this.#backlog.bytes += bytes;
+    this.#backlog.messages.pushBack(data);
+    return true;
+  }
+
+  /** Handles up to `count` of the waiting messages, and schedules the rest. */
+  #handleBacklog(count: number): void {
+    const backlog = this.#backlog;
+    if (backlog === undefined) return;
+    const { messages, closeCalls } = backlog;
+    for (let left = count; left > 0 && messages.size > 0; left--) {
+      this.#handleMessage(messages.popFront() as string | Bytes);
+      // If a message makes the server close the socket, the later ones are dropped, as they are without a backlog.
+      if (backlog.closeCalls > closeCalls) messages.clear();
+    }
+    if (messages.size > 0) return this.#pace?.later(() => this.#handleBacklog(count));
+    this.#dropBacklog();
+    if (backlog.end === undefined) this.#pauseOrResume();
+    else this.#end(backlog.end.code, backlog.end.reason);
+  }
+
+  #dropBacklog(): void {
+    this.#pace?.backlogMemory.give(this.#backlog?.bytes ?? 0);
+    this.#backlog = undefined;
+  }
+
+  #handleMessage(data: string | Bytes): void {
     if (isLonger(data, this.#messageBytesMax)) {
       this.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
       return;
@@ -254,7 +322,10 @@ export class ServerSocket implements Socket {
 
   /** Called when the socket has closed. `code` is 0 or 1006 if there was no close frame. */
   ended(code: number, reason: string): void {
-    queueMicrotask(() => this.#end(code === 0 ? ABNORMAL : code, reason));
+    const end = { code: code === 0 ? ABNORMAL : code, reason };
+    if (this.#backlog === undefined) return queueMicrotask(() => this.#end(end.code, reason));
+    this.#backlog.end ??= end;
+    this.#leave("closing");
   }
 
   /**
@@ -292,7 +363,8 @@ export class ServerSocket implements Socket {
     // A closing socket is not paused for slow handlers, because it must read the client's close frame. The
     // handlers get no further messages from it anyway.
     const isHandlerLate = this.#state === "open" && this.#unhandledBytes > UNHANDLED_BYTES_MAX;
-    const paused = this.#state !== "ended" && (isHandlerLate || this.#rest !== undefined);
+    const hasBacklog = this.#state === "open" && this.#backlog !== undefined;
+    const paused = this.#state !== "ended" && (isHandlerLate || hasBacklog || this.#rest !== undefined);
     if (paused === this.#paused) return;
     this.#paused = paused;
     this.#wasPaused ||= paused;
@@ -307,6 +379,7 @@ export class ServerSocket implements Socket {
   #end(code: number, reason: string): void {
     if (this.#state === "ended") return;
     this.#leave("ended");
+    this.#dropBacklog();
     this.#cut?.cancel();
     this.#rest?.cancel();
     this.#onEnd(this);
