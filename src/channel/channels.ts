@@ -49,6 +49,8 @@ const TURN_SUBSCRIPTIONS = 100;
  * turns.
  */
 const TURN_LEAVES = 10_000;
+/** For how many subscriptions `paceOpen()` admits connections per turn of the event loop. */
+const TURN_JOINS = 10_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -94,6 +96,7 @@ export class Channels {
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
   readonly #subscriptionJobs: PacedJobs;
+  readonly #openJobs: PacedJobs;
   readonly #closeJobs: PacedJobs;
   /**
    * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
@@ -110,6 +113,7 @@ export class Channels {
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed));
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
+    this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
     this.#publisher = new Publisher({
       links,
@@ -314,6 +318,20 @@ export class Channels {
   /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */
   paceSubscriptions(job: Job): void {
     this.#subscriptionJobs.run(job);
+  }
+
+  /**
+   * Resolves when a connection that starts with this many `subscriptions` may open, usually at once. If many such
+   * clients connect together, spreads them over turns of the event loop.
+   */
+  paceOpen(subscriptions: number): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    function* job(): Job {
+      resolve();
+      yield subscriptions;
+    }
+    this.#openJobs.run(job());
+    return promise;
   }
 
   /**

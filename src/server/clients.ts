@@ -94,6 +94,9 @@ export function clientRoute(
       identify(request, context.remote, serving, options.authenticate);
     const closeCount = serving.channels.recentCloses.count;
     const admission = await identifyIn(c.req.raw);
+    // The identity's channels are subscribed as soon as the socket opens, so it is the handshake that has to wait.
+    const channels = admission.admitted ? admission.identity.channels : undefined;
+    if (channels !== undefined) await serving.channels.paceOpen(Object.keys(channels).length);
     const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
     return upgrade(c, opener(cluster, options, admission, arrival, identifyIn), {
       ...socketOptions(arrival),

@@ -77,6 +77,7 @@ export interface Serving {
     Channels,
     | "subscribe"
     | "paceSubscriptions"
+    | "paceOpen"
     | "paceClose"
     | "unsubscribe"
     | "revoke"

@@ -1,6 +1,6 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
-import { connect, silentLogger } from "../../mod.ts";
+import { connect, serve, silentLogger } from "../../mod.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
 import {
@@ -15,12 +15,14 @@ import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { opener } from "../../src/server/clients.ts";
+import { RawClient } from "../server/raw_client.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
+import { until } from "../support/until.ts";
 
 function request(topic: number, data: string | Uint8Array<ArrayBuffer>): RequestFrame {
   return { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12), topic, data };
@@ -394,6 +396,29 @@ describe("a client", () => {
       codes.push(sink.closedWith?.code);
     }
     expect(codes).toEqual([undefined, undefined, 1011]);
+    await sim.stop();
+  });
+
+  test("if clients whose identities list 1,000 channels connect at once, a node admits them over several turns", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    const channels = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [index, {}]));
+    let handshakes = 0;
+    const listener = await serve(cluster, { port: 0, authenticate: () => (handshakes++, { channels }) });
+    const clients = await Promise.all(
+      Array.from({ length: 12 }, () => RawClient.connect(listener.port, "/ws")),
+    );
+    const admitted = (): number => clients.filter(({ status }) => status === 101).length;
+    try {
+      await until("ten clients are admitted", () => handshakes === 12 && admitted() >= 10);
+      await (await fetch(`${listener.url}/healthz`)).text();
+      expect(admitted()).toBe(10);
+      await sim.clock.advance(1);
+      await until("all clients are admitted", () => admitted() === 12);
+    } finally {
+      for (const client of clients) client.destroy();
+      await listener.close();
+    }
     await sim.stop();
   });
 

@@ -505,6 +505,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "further messages wait for later turns, in order",
   },
   {
+    harm: "clients whose identities list many channels block a node by connecting at the same time",
+    file: "src/channel/channels.ts",
+    guard: "yield subscriptions;",
+    instead: "yield 0;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "if clients whose identities list 1,000 channels connect at once, a node admits them over several turns",
+  },
+  {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield leaves;",

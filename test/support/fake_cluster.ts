@@ -126,6 +126,7 @@ export class FakeCluster implements ServedCluster {
       channels: {
         subscribe: withoutChannels,
         paceSubscriptions: withoutChannels,
+        paceOpen: () => Promise.resolve(),
         paceClose: (_connectionId, unregister) => unregister(),
         unsubscribe: () => false,
         revoke: withoutChannels,
