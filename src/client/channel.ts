@@ -7,6 +7,7 @@ import {
   type ToClient,
   TOPIC,
 } from "../client_protocol.ts";
+import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
@@ -14,16 +15,13 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 
+/** The average pause before the first retry of a subscription for which the server's handler failed, in ms. */
+const PAUSE_MS = 3_000;
 /**
- * The base delay before retrying a subscription after the server's handler failed, in milliseconds. Random
- * jitter of up to 100% is added, so that clients do not all retry at once.
+ * The average pause doubles with each failure, up to this limit. A slow `authorize` keeps working on calls that
+ * have timed out, so retries at a constant rate could keep it overloaded for ever.
  */
-const PAUSE_MS = 2_000;
-/**
- * The base delay doubles with each failure, up to this limit. A slow `authorize` keeps working on calls that have
- * timed out, so retries at a constant rate could keep it overloaded for ever.
- */
-const PAUSE_MS_MAX = 32_000;
+const PAUSE_MS_MAX = 48_000;
 /**
  * A node refuses a subscription if `authorize` takes more than 10 s. This timeout is longer, so that the
  * client gets that refusal.
@@ -35,8 +33,8 @@ interface Wanted {
   readonly promise: Promise<void>;
   resolve: () => void;
   reject: (error: FlotillaError) => void;
-  /** The base delay before the next retry. Undefined until a node has granted the subscription once. */
-  pauseMs?: number;
+  /** The pauses between retries. Undefined until a node has granted the subscription once. */
+  backoff?: Backoff;
 }
 
 interface Events {
@@ -136,12 +134,14 @@ export class Channel implements ClientChannel {
     const stops = [
       this.#events.on("join", (member) => changes.set(personOf(member), member)),
       this.#events.on("leave", (member) => changes.set(personOf(member), null)),
-      // After a reconnect, the client requests the member list again. The new list already reflects the joins
-      // and leaves in `changes`, so they are discarded.
-      this.#events.on("connected", () => changes.clear()),
     ];
+    // If the client reconnects before the reply, it requests the member list again. The new list already reflects
+    // the joins and leaves in `changes`, so they are discarded.
+    const stopClearing = this.#events.on("connected", () => changes.clear());
     try {
-      const listed: Member[] = JSON.parse(await this.#ask(TOPIC.members, this.name) as string);
+      const listed: Member[] = JSON.parse(
+        await this.#ask(TOPIC.members, this.name).finally(stopClearing) as string,
+      );
       // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
       // Otherwise, the application could get a `join` event, and then an older list without that member.
       await sleep(this.#settings.clock, 0);
@@ -189,7 +189,7 @@ export class Channel implements ClientChannel {
       await this.#ask(TOPIC.subscribe, request, { timeoutMs: SUBSCRIBE_TIMEOUT_MS }, true);
       if (this.#wanted !== wanted) return;
       wanted.resolve();
-      wanted.pauseMs = PAUSE_MS;
+      wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);
       if (!isNew) return;
       this.#isSubscribing = false;
       this.#events.emit("subscribed", { recovered: false });
@@ -198,15 +198,8 @@ export class Channel implements ClientChannel {
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "timeout") void this.#enter(isNew);
-      else if (error.code === "handler-failed" && wanted.pauseMs !== undefined) {
-        this.#pause?.cancel();
-        this.#isSubscribing = true;
-        this.#pause = this.#settings.clock.timer(
-          Math.ceil(wanted.pauseMs * (1 + this.#settings.random.float())),
-          () => void this.#enter(),
-        );
-        wanted.pauseMs = Math.min(2 * wanted.pauseMs, PAUSE_MS_MAX);
-      } else {
+      else if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
+      else {
         // The subscription has failed permanently. The node may still grant a newer subscribe request, so
         // undo that request by unsubscribing.
         if (number < this.#lastNumber) void this.#leave();
@@ -221,6 +214,12 @@ export class Channel implements ClientChannel {
   missed(): void {
     if (this.#wanted === undefined || this.#isSubscribing) return;
     this.#events.emit("subscribed", { recovered: false });
+  }
+
+  #enterLater(backoff: Backoff): void {
+    this.#pause?.cancel();
+    this.#isSubscribing = true;
+    this.#pause = this.#settings.clock.timer(Math.ceil(backoff.next()), () => void this.#enter());
   }
 
   /** Must be called when the client has ended. */

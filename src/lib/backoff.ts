@@ -2,12 +2,12 @@ import { jittered, type Random } from "./random.ts";
 
 /** Exponential backoff: the delay before each retry doubles from `firstMs` up to `longestMs`, with jitter. */
 export class Backoff {
-  readonly #random: Random;
+  readonly #random: Pick<Random, "float">;
   readonly #firstMs: number;
   readonly #longestMs: number;
   #nextMs: number;
 
-  constructor(random: Random, firstMs: number, longestMs: number) {
+  constructor(random: Pick<Random, "float">, firstMs: number, longestMs: number) {
     this.#random = random;
     this.#firstMs = firstMs;
     this.#longestMs = longestMs;

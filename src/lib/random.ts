@@ -63,6 +63,6 @@ export function randomBelow(random: Random, below: number): number {
  * Multiplies `delayMs` by a random factor in [0.5, 1.5), so that several nodes do not retry at the same
  * moment.
  */
-export function jittered(random: Random, delayMs: number): number {
+export function jittered(random: Pick<Random, "float">, delayMs: number): number {
   return delayMs * (0.5 + random.float());
 }

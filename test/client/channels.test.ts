@@ -122,7 +122,7 @@ test("a reconnected client retries its subscription after a pause if the node an
 test("the pause before a subscription is retried doubles with each failure, up to a limit, until it is granted", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
-  const random = { ...systemRandom, float: () => 0 };
+  const random = { ...systemRandom, float: () => 0.5 };
   const client = await node.connect({ clock, random, reconnect: true });
   await clock.advance(1);
   const subscribed = client.channel("news").subscribe();
@@ -144,7 +144,7 @@ test("the pause before a subscription is retried doubles with each failure, up t
     await clock.advance(1);
   }
   client.close();
-  expect(pauses).toEqual([2_000, 4_000, 8_000, 16_000, 32_000, 32_000, 2_000]);
+  expect(pauses).toEqual([3_000, 6_000, 12_000, 24_000, 48_000, 48_000, 3_000]);
 });
 
 test("adding a `join` listener to a subscribed channel does not emit `subscribed` again", async () => {
@@ -311,6 +311,28 @@ test("members() ignores presence events from before a reconnect", async () => {
   node.sockets[1]?.say(encodeReply(1, JSON.stringify([ann])));
   await clock.advance(0);
   expect(await members).toEqual([ann]);
+  client.close();
+});
+
+test("a list from members() omits somebody who left just before a reconnect", async () => {
+  const clock = new SimClock();
+  // Holds back the timer with which members() waits for the next turn, as a browser does in a hidden tab.
+  let slackMs = 0;
+  const timer: SimClock["timer"] = (ms, call) => clock.timer(ms + slackMs, call);
+  const node = new FakeNode();
+  const slack = { now: () => clock.now(), wallTime: () => clock.wallTime(), timer };
+  const client = await node.connect({ clock: slack, reconnect: true });
+  await clock.advance(1);
+  const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+  const members = client.channel("room").members();
+  slackMs = 1_000;
+  node.sockets[0]?.say(encodeReply(1, JSON.stringify([ann])));
+  node.sockets[0]?.say(encodePresence("room", "leave", ann));
+  await clock.advance(0);
+  slackMs = 0;
+  node.sockets[0]?.lose(1006);
+  await clock.advance(1_000);
+  expect([node.sockets.length, await members]).toEqual([2, []]);
   client.close();
 });
 
