@@ -1,5 +1,6 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
+import type { Directory } from "../directory/directory.ts";
 import { getUint32 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
@@ -27,6 +28,7 @@ export const userAudience = (userId: string): string => `u${userId}`;
 
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
+  readonly directory: Pick<Directory, "localConnection">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -47,6 +49,7 @@ export interface ChannelPresence {
  * listeners in an audience. The member table lists the members of channels that have `presence` enabled.
  */
 export class Audiences {
+  readonly #directory: Pick<Directory, "localConnection">;
   readonly #clock: Clock;
   readonly #options: ChannelsOptions;
   readonly #patterns: readonly (readonly [(name: string) => boolean, ChannelOptions])[];
@@ -63,7 +66,8 @@ export class Audiences {
    * Registers services with `links`, so it must run before `links` is started. Calls `onMissed` when this node
    * connects to a peer whose publications it may have missed.
    */
-  constructor({ links, clock, random, logger, options }: AudiencesContext, onMissed: () => void) {
+  constructor({ links, directory, clock, random, logger, options }: AudiencesContext, onMissed: () => void) {
+    this.#directory = directory;
     this.#clock = clock;
     this.#options = options;
     this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
@@ -218,8 +222,19 @@ export class Audiences {
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
-    if (this.#hasPresence(audience)) this.#presence.remove(audience.slice(1), subscription, isFinal);
+    if (this.#hasPresence(audience) && !this.#isSubscribed(audience, subscription.connectionId)) {
+      this.#presence.remove(audience.slice(1), subscription, isFinal);
+    }
     return true;
+  }
+
+  /**
+   * Whether the current owner of `connectionId` on this node belongs to the audience. It may have joined before
+   * the connection that it replaced has left, and the two share one entry in the member table.
+   */
+  #isSubscribed(audience: string, connectionId: string): boolean {
+    const outbox = this.#directory.localConnection(connectionId)?.outbox;
+    return outbox !== undefined && this.#subscriptions.get(audience, outbox) !== undefined;
   }
 
   /** Whether the audience has a listener in this process. */

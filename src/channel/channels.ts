@@ -45,8 +45,8 @@ import { UserCloser } from "./user_closer.ts";
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
 /**
- * How many subscriptions `paceClose()` ends per turn of the event loop. A connection is never split across
- * turns.
+ * How many subscriptions `paceClose()` and `replaced()` end per turn of the event loop. A connection is never
+ * split across turns.
  */
 const TURN_LEAVES = 10_000;
 
@@ -293,6 +293,16 @@ export class Channels {
   }
 
   /**
+   * Must be called instead of `closed()` after a newer connection has taken the id of a local connection. If many
+   * connections with many channels are replaced together, they leave their channels over several turns.
+   */
+  replaced(connection: LocalConnection): void {
+    const { details: { userId }, outbox } = connection;
+    if (userId !== null) this.#leave(userAudience(userId), outbox, false);
+    this.#closeJobs.run(this.#closeJob(outbox, () => this.closed(connection)));
+  }
+
+  /**
    * Subscribes a connection of this node, like `Channel.add`. Rejects with `closed` unless `sink` is still
    * the socket of the connection.
    */
@@ -321,13 +331,14 @@ export class Channels {
    * channels close together, spreads the calls over turns of the event loop.
    */
   paceClose(connectionId: string, unregister: () => void): void {
-    this.#closeJobs.run(this.#closeJob(connectionId, unregister));
+    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+    this.#closeJobs.run(this.#closeJob(outbox, unregister));
   }
 
-  *#closeJob(connectionId: string, unregister: () => void): Job {
-    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+  /** Calls `close`, and counts the subscriptions of `outbox` as its cost. */
+  *#closeJob(outbox: Outbox | undefined, close: () => void): Job {
     const leaves = outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
-    unregister();
+    close();
     yield leaves;
   }
 

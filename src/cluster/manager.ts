@@ -685,7 +685,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   #replaced(connection: LocalConnection): void {
     const { connectionId, outbox } = connection;
     this.countRejection("replaced");
-    this.#channels.closed(connection);
+    this.#channels.replaced(connection);
     this.#parts.outboxes.replace(outbox, CLOSE.replaced, "a newer connection has this id");
     this.#events.emit("connectionclose", { connectionId });
   }

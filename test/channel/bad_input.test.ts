@@ -353,6 +353,28 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("if clients with 1,000 channels each are replaced at once, they leave their channels over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { "*": { presence: true, leaveDelayMs: 0 } } });
+    const ids = Array.from({ length: 12 }, (_, index) => `client-${index}`);
+    const rooms = Array.from({ length: 1_000 }, (_, index) => node.cluster.channel(`${index}`));
+    const room = node.cluster.channel("999");
+    for (const id of ids) {
+      node.cluster.registerConnection(id, { userId: "ann" }, new FakeSink(sim.clock));
+      await sim.settle(Promise.all(rooms.map((each) => each.add(id))));
+    }
+    const listed = async (members: Promise<Member[]>): Promise<string[]> =>
+      (await members).map(({ connectionId }) => connectionId);
+    for (const id of ids) node.connect(id);
+    expect(await listed(room.members())).toEqual(["client-10", "client-11"]);
+    expect(await listed(node.cluster.user("ann").connections())).toEqual([]);
+    // The old connection must not take the membership of the new one with it.
+    await room.add("client-11");
+    await sim.clock.advance(1);
+    expect(await listed(room.members())).toEqual(["client-11"]);
+    await sim.stop();
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -506,6 +506,15 @@ const PROTECTIONS: readonly Guard[] = [
       "if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns",
   },
   {
+    harm: "clients with many channels block a node by replacing their connections at the same time",
+    file: "src/cluster/manager.ts",
+    guard: "this.#channels.replaced(connection);",
+    instead: "this.#channels.closed(connection);",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "if clients with 1,000 channels each are replaced at once, they leave their channels over several turns",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
