@@ -25,6 +25,7 @@ import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
 export const channelAudience = (name: string): string => `c${name}`;
 export const userAudience = (userId: string): string => `u${userId}`;
+export const isChannel = (audience: string): boolean => audience.startsWith("c");
 
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
@@ -60,6 +61,7 @@ export class Audiences {
   readonly #presence: Presence;
   readonly #memberReplication: Replication;
   #lastNumber = 0;
+  #channelSubscriptions = 0;
   #hasJoined = false;
 
   /**
@@ -131,6 +133,11 @@ export class Audiences {
       for (const { synced } of each.receivers()) if (!synced) return false;
     }
     return true;
+  }
+
+  /** Whether the connections of this node have `nodeSubscriptionsMax` channel subscriptions, or more. */
+  get isFull(): boolean {
+    return this.#channelSubscriptions >= this.#options.nodeSubscriptionsMax;
   }
 
   /** Must be called once this node has joined the cluster. */
@@ -211,6 +218,7 @@ export class Audiences {
     const number = earlier?.number ?? ++this.#lastNumber;
     const subscription = { connectionId, userId: details.userId, outbox, info, joinedAt, number };
     this.#subscriptions.add(audience, subscription);
+    if (earlier === undefined && isChannel(audience)) this.#channelSubscriptions++;
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
   }
 
@@ -222,6 +230,7 @@ export class Audiences {
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
+    if (isChannel(audience)) this.#channelSubscriptions--;
     if (this.#hasPresence(audience) && !this.#isSubscribed(audience, subscription.connectionId)) {
       this.#presence.remove(audience.slice(1), subscription, isFinal);
     }
@@ -269,7 +278,7 @@ export class Audiences {
   }
 
   #hasPresence(audience: string): boolean {
-    return audience.startsWith("c") && this.#optionsOf(audience.slice(1)).presence === true;
+    return isChannel(audience) && this.#optionsOf(audience.slice(1)).presence === true;
   }
 
   #optionsOf(channel: string): ChannelOptions {

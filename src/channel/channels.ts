@@ -7,6 +7,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
+import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
@@ -21,7 +22,7 @@ import type { Joined, Published, PublishOptions, RouterOptions } from "../router
 import { checkId } from "../router/checks.ts";
 import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
-import { Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
+import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
 import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import {
   type Channel,
@@ -49,6 +50,7 @@ const TURN_SUBSCRIPTIONS = 100;
  * split across turns.
  */
 const TURN_LEAVES = 10_000;
+const RIGHTS_BYTES_MAX = 128_000_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -77,6 +79,8 @@ export interface SubscribeOptions extends MemberOptions {
 
 export class Channels {
   readonly requestLoad: RequestLoad;
+  /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
+  readonly rightsBudget: ByteBudget = new ByteBudget(RIGHTS_BYTES_MAX);
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -141,6 +145,11 @@ export class Channels {
   /** Whether this node has received the subscribers and members of all connected nodes. */
   get synced(): boolean {
     return this.#audiences.synced;
+  }
+
+  /** Whether this node has reached `nodeSubscriptionsMax`. */
+  get isFull(): boolean {
+    return this.#audiences.isFull;
   }
 
   /**
@@ -390,8 +399,7 @@ export class Channels {
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
-    const name = audience.slice(1);
-    if (audience === channelAudience(name)) this.#feeds.remove(name, outbox.sink);
+    if (isChannel(audience)) this.#feeds.remove(audience.slice(1), outbox.sink);
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
@@ -465,7 +473,7 @@ export class Channels {
   #reportMissed(): void {
     const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
-      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some((name) => name.startsWith("c"));
+      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
       if (isInChannel && outbox.sink.envelope !== undefined) this.#notify(outbox, frame);
     }
   }

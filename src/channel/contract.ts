@@ -43,9 +43,15 @@ export interface ChannelsOptions {
   readonly channels: Readonly<Record<string, ChannelOptions>>;
   /** The maximum number of channel subscriptions per connection. */
   readonly connectionChannelsMax: number;
+  /** While a node has this many subscriptions, its clients can subscribe to only a few channels each. */
+  readonly nodeSubscriptionsMax: number;
 }
 
-export const CHANNELS_DEFAULTS: ChannelsOptions = { channels: {}, connectionChannelsMax: 1_000 };
+export const CHANNELS_DEFAULTS: ChannelsOptions = {
+  channels: {},
+  connectionChannelsMax: 1_000,
+  nodeSubscriptionsMax: 250_000,
+};
 
 export const LEAVE_DELAY_MS_DEFAULT = 5_000;
 

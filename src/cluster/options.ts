@@ -199,6 +199,12 @@ export interface ClusterOptions {
   readonly channels?: Readonly<Record<string, ChannelOptions>> | undefined;
   /** The maximum number of channel subscriptions per connection. Default 1,000. */
   readonly connectionChannelsMax?: number | undefined;
+  /**
+   * While this node has this many channel subscriptions, each client can subscribe to only 16 channels. This
+   * keeps clients from filling the node's memory. `add()` and the channels from `authenticate` are never refused
+   * because of this limit. Default 250,000.
+   */
+  readonly nodeSubscriptionsMax?: number | undefined;
   /** Whether this node takes part in leader elections and holds the replicated state. Default true. */
   readonly raft?: boolean | undefined;
   /**
@@ -372,6 +378,7 @@ const RULES: OptionRules<ClusterOptions> = {
   rebalance: [oneOf(true, false), "true or false"],
   channels: [isChannelOptions, 'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000 } }'],
   connectionChannelsMax: [whole(1, BYTES_MAX), "a number above 0"],
+  nodeSubscriptionsMax: [whole(1, BYTES_MAX), "a number above 0"],
   raft: [oneOf(true, false), "true or false"],
   guest: [oneOf(true, false), "true or false"],
   dataDir: [text, "a folder"],

@@ -29,6 +29,8 @@ const UNPACED_CHANNELS = 16;
  * node's memory and delay the checks of all clients. An honest client may send all its saved renewals at once.
  */
 const PACED_JOBS_MAX = SAVED_RENEWALS_MAX;
+/** A client can subscribe to this many channels even if the node has reached `nodeSubscriptionsMax`. */
+const OWN_CHANNELS = 16;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -195,8 +197,19 @@ export class ClientChannels {
     }
   }
 
-  /** Like `subscribe()`, but counts the request in `RequestLoad`. `length` is the length of its payload. */
+  /**
+   * Like `subscribe()`, but within the node's limits. `length` is the length of the request's payload. A full
+   * node refuses with the same code as an overloaded one: see `#counted()`.
+   */
   #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
+    const isExtra = this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel);
+    if (isExtra && this.#serving.channels.isFull) {
+      const why = "the node has too many subscriptions (nodeSubscriptionsMax)";
+      this.#serving.countRejection("too-many");
+      this.#serving.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
+      const message = `cannot ${VERBS.subscribe} ${shown(channel)}: ${why}; try again later`;
+      return Promise.reject(new FlotillaError("handler-failed", message));
+    }
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(length, () => this.subscribe(channel, presence), () => this.#unsubscribe(channel));
   }
@@ -215,6 +228,7 @@ export class ClientChannels {
   ended(): void {
     this.#hasEnded = true;
     this.#leaves?.clear();
+    this.#rights.ended();
   }
 
   /**

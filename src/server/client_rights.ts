@@ -6,6 +6,10 @@ import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
 
 /** The maximum number of rights cached per client. A right allows one action in one channel. */
 const RIGHTS_MAX = 4_096;
+/** A client can always cache this many rights. Further ones must fit into the node's `rightsBudget`. */
+const OWN_RIGHTS = 64;
+/** The memory that a cached right takes if its channel has a long name, in bytes. */
+export const RIGHT_BYTES = 750;
 
 type Action = ChannelAccess["action"];
 
@@ -19,6 +23,9 @@ export class ClientRights {
   #identity: Identity;
   /** The client's cached rights, by action and channel, oldest first. */
   readonly #rights = new Map<string, Promise<MemberOptions>>();
+  /** How many of the cached rights are counted in the node's `rightsBudget`. */
+  #budgeted = 0;
+  #hasEnded = false;
   /** Incremented whenever rights are revoked. */
   #revocations = 0;
   /** How many times the client has sent new credentials. */
@@ -53,6 +60,13 @@ export class ClientRights {
     for (const action of ["subscribe", "publish", "presence"] as const) {
       this.#rights.delete(keyOf(action, channel));
     }
+    this.#trim();
+  }
+
+  /** Must be called when the client's socket has closed. Returns the client's share of the node's budget. */
+  ended(): void {
+    this.#hasEnded = true;
+    this.#trim();
   }
 
   /**
@@ -65,6 +79,7 @@ export class ClientRights {
     this.#identity = identity;
     this.#renewals++;
     this.#rights.clear();
+    this.#trim();
     this.#revocations++;
     this.#given = givenBy(identity);
     for (const channel of removed) {
@@ -97,13 +112,14 @@ export class ClientRights {
       const renewals = this.#renewals;
       const right = this.#rights.get(key) ?? this.#ask(action, channel);
       this.#rights.set(key, right);
-      if (this.#rights.size > RIGHTS_MAX) this.#rights.delete(this.#rights.keys().next().value as string);
+      this.#trim();
       try {
         const granted = await right;
         // If any right was revoked during the wait, `granted` may be stale, so the loop checks again.
         if (this.#revocations === revocations) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
+        this.#trim();
         // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
@@ -116,6 +132,19 @@ export class ClientRights {
         refuse(this.#failure(action, channel, cause));
       }
     }
+  }
+
+  /** Counts the cached rights in the node's budget, and drops the oldest ones that do not fit. */
+  #trim(): void {
+    const { rightsBudget } = this.#serving.channels;
+    rightsBudget.give(this.#budgeted * RIGHT_BYTES);
+    const fitting = this.#hasEnded
+      ? 0
+      : Math.floor((rightsBudget.bytesMax - rightsBudget.used) / RIGHT_BYTES);
+    const kept = Math.min(this.#rights.size, RIGHTS_MAX, OWN_RIGHTS + fitting);
+    this.#budgeted = Math.max(kept - OWN_RIGHTS, 0);
+    rightsBudget.add(this.#budgeted * RIGHT_BYTES);
+    while (this.#rights.size > kept) this.#rights.delete(this.#rights.keys().next().value as string);
   }
 
   async #ask(action: Action, name: string): Promise<MemberOptions> {

@@ -79,6 +79,8 @@ export interface Serving {
     | "list"
     | "recentCloses"
     | "requestLoad"
+    | "rightsBudget"
+    | "isFull"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

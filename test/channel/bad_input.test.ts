@@ -13,6 +13,7 @@ import {
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
+import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import { opener } from "../../src/server/clients.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -131,6 +132,58 @@ describe("a client", () => {
     }
     const remembered = ["one", "two"].filter((name) => channels.removedFrom(name, "application"));
     expect(remembered).toEqual(["one"]);
+    await sim.stop();
+  });
+
+  test("a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
+    const client = (id: string) => {
+      const sink = new FakeSink(sim.clock);
+      node.cluster.registerConnection(id, { userId: id }, sink);
+      const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, {});
+      return (index: number): Promise<string> => {
+        const frame = request(TOPIC.subscribe, JSON.stringify({ channel: `${index}` }));
+        return sim.settle(codeOf(channels.answer(frame)));
+      };
+    };
+    const [eve, alice] = [client("eve"), client("alice")];
+    for (const [subscribe, granted] of [[eve, 20], [alice, 16]] as const) {
+      for (let index = 0; index < granted; index++) expect(await subscribe(index)).toBe("resolved");
+      expect(await subscribe(granted)).toBe("handler-failed");
+    }
+    // A repeated subscription takes no more memory, and the application is not limited.
+    expect(await eve(0)).toBe("resolved");
+    await sim.settle(node.cluster.channel("added").add("alice"));
+    node.cluster.unregisterConnection("eve");
+    expect(await alice(16)).toBe("resolved");
+    await sim.stop();
+  });
+
+  test("clients share one budget for cached rights, and each client can always cache 64", async () => {
+    const sim = new SimCluster(3);
+    const { serving } = (await sim.node("a")).cluster;
+    const budget = serving.channels.rightsBudget;
+    let calls = 0;
+    const authorize = ({ name }: { name: string }): boolean => ++calls > 0 && name !== "secret";
+    /** Returns how often `authorize` is called for publications to `count` channels. */
+    const callsFor = async (rights: ClientRights, count: number): Promise<number> => {
+      calls = 0;
+      for (let index = 0; index < count; index++) await rights.check("publish", `${index}`);
+      return calls;
+    };
+    const eve = new ClientRights(serving, authorize, "eve", {});
+    const alice = new ClientRights(serving, authorize, "alice", {});
+    budget.add(budget.bytesMax - 100 * RIGHT_BYTES);
+    const usedBefore = budget.used;
+    expect([await callsFor(eve, 164), await callsFor(eve, 164)]).toEqual([164, 0]);
+    expect([await callsFor(alice, 64), await callsFor(alice, 64)]).toEqual([64, 0]);
+    expect([await callsFor(alice, 65), await callsFor(alice, 65)]).toEqual([1, 65]);
+    eve.ended();
+    await callsFor(eve, 100);
+    expect(await codeOf(alice.check("publish", "secret"))).toBe("unauthorized");
+    expect(budget.used).toBe(usedBefore);
+    expect([await callsFor(alice, 65), await callsFor(alice, 65)]).toEqual([1, 0]);
     await sim.stop();
   });
 

@@ -556,6 +556,22 @@ const PROTECTIONS: readonly Guard[] = [
     testFile: "test/channel/channels.test.ts",
     testName: "a connection can be subscribed to at most connectionChannelsMax channels",
   },
+  {
+    harm: "many connections fill a node's memory with subscriptions",
+    file: "src/server/client_channels.ts",
+    guard: "if (isExtra && this.#serving.channels.isFull) {",
+    instead: 'if (isExtra && channel === "") {',
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels",
+  },
+  {
+    harm: "many connections fill a node's memory with cached rights",
+    file: "src/server/client_rights.ts",
+    guard: "RIGHTS_MAX, OWN_RIGHTS + fitting);",
+    instead: "RIGHTS_MAX);",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "clients share one budget for cached rights, and each client can always cache 64",
+  },
 ];
 
 /** Lines of code on which the guarantees in README.md depend. */

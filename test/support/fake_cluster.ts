@@ -15,6 +15,7 @@ import type {
   RejectionKind,
 } from "../../src/cluster/contract.ts";
 import type { ConnectionDetails, ConnectionSink } from "../../src/connection/sink.ts";
+import { ByteBudget } from "../../src/lib/byte_budget.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { NOWHERE } from "../../src/lib/close_codes.ts";
 import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
@@ -134,6 +135,8 @@ export class FakeCluster implements ServedCluster {
         list: withoutChannels,
         recentCloses: new RecentCloses(),
         requestLoad: new RequestLoad(1_000, Infinity),
+        rightsBudget: new ByteBudget(Infinity),
+        isFull: false,
       },
       countRejection: (kind) => void this.rejected[kind]++,
       listening: (port) => void (this.port = port),
