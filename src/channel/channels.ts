@@ -50,7 +50,6 @@ const TURN_SUBSCRIPTIONS = 100;
  * split across turns.
  */
 const TURN_LEAVES = 10_000;
-const RIGHTS_BYTES_MAX = 128_000_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -80,7 +79,7 @@ export interface SubscribeOptions extends MemberOptions {
 export class Channels {
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
-  readonly rightsBudget: ByteBudget = new ByteBudget(RIGHTS_BYTES_MAX);
+  readonly rightsBudget: ByteBudget;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -110,6 +109,7 @@ export class Channels {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
     this.requestLoad = new RequestLoad(options.connectionChannelsMax, memory.bytesMax);
+    this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame) => this.#notify(outbox, frame));

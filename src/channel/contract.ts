@@ -4,6 +4,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { CHANNEL_BYTES_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
+import { memoryBytes } from "../lib/memory.ts";
 import { checkObject, whole } from "../lib/option_rules.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import type { PublishOptions } from "../router/contract.ts";
@@ -50,7 +51,8 @@ export interface ChannelsOptions {
 export const CHANNELS_DEFAULTS: ChannelsOptions = {
   channels: {},
   connectionChannelsMax: 1_000,
-  nodeSubscriptionsMax: 250_000,
+  // A subscription takes up to 4 KB, so all of them together take at most a quarter of the memory.
+  nodeSubscriptionsMax: Math.min(Math.floor(memoryBytes() / 16_000), 200_000),
 };
 
 export const LEAVE_DELAY_MS_DEFAULT = 5_000;
