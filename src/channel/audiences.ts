@@ -1,5 +1,6 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
+import type { Directory } from "../directory/directory.ts";
 import { getUint32 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
@@ -24,9 +25,11 @@ import { type Subscription, Subscriptions } from "./subscriptions.ts";
 
 export const channelAudience = (name: string): string => `c${name}`;
 export const userAudience = (userId: string): string => `u${userId}`;
+export const isChannel = (audience: string): boolean => audience.startsWith("c");
 
 export interface AudiencesContext {
   readonly links: Pick<Links, "nodeId" | "register">;
+  readonly directory: Pick<Directory, "localConnection">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -47,6 +50,7 @@ export interface ChannelPresence {
  * listeners in an audience. The member table lists the members of channels that have `presence` enabled.
  */
 export class Audiences {
+  readonly #directory: Pick<Directory, "localConnection">;
   readonly #clock: Clock;
   readonly #options: ChannelsOptions;
   readonly #patterns: readonly (readonly [(name: string) => boolean, ChannelOptions])[];
@@ -57,13 +61,15 @@ export class Audiences {
   readonly #presence: Presence;
   readonly #memberReplication: Replication;
   #lastNumber = 0;
+  #channelSubscriptions = 0;
   #hasJoined = false;
 
   /**
    * Registers services with `links`, so it must run before `links` is started. Calls `onMissed` when this node
    * connects to a peer whose publications it may have missed.
    */
-  constructor({ links, clock, random, logger, options }: AudiencesContext, onMissed: () => void) {
+  constructor({ links, directory, clock, random, logger, options }: AudiencesContext, onMissed: () => void) {
+    this.#directory = directory;
     this.#clock = clock;
     this.#options = options;
     this.#patterns = Object.entries(options.channels).map(([pattern, each]) => [matcherOf(pattern), each]);
@@ -127,6 +133,11 @@ export class Audiences {
       for (const { synced } of each.receivers()) if (!synced) return false;
     }
     return true;
+  }
+
+  /** Whether the connections of this node have `nodeSubscriptionsMax` channel subscriptions, or more. */
+  get isFull(): boolean {
+    return this.#channelSubscriptions >= this.#options.nodeSubscriptionsMax;
   }
 
   /** Must be called once this node has joined the cluster. */
@@ -207,6 +218,7 @@ export class Audiences {
     const number = earlier?.number ?? ++this.#lastNumber;
     const subscription = { connectionId, userId: details.userId, outbox, info, joinedAt, number };
     this.#subscriptions.add(audience, subscription);
+    if (earlier === undefined && isChannel(audience)) this.#channelSubscriptions++;
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
   }
 
@@ -218,8 +230,20 @@ export class Audiences {
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
-    if (this.#hasPresence(audience)) this.#presence.remove(audience.slice(1), subscription, isFinal);
+    if (isChannel(audience)) this.#channelSubscriptions--;
+    if (this.#hasPresence(audience) && !this.#isSubscribed(audience, subscription.connectionId)) {
+      this.#presence.remove(audience.slice(1), subscription, isFinal);
+    }
     return true;
+  }
+
+  /**
+   * Whether the current owner of `connectionId` on this node belongs to the audience. It may have joined before
+   * the connection that it replaced has left, and the two share one entry in the member table.
+   */
+  #isSubscribed(audience: string, connectionId: string): boolean {
+    const outbox = this.#directory.localConnection(connectionId)?.outbox;
+    return outbox !== undefined && this.#subscriptions.get(audience, outbox) !== undefined;
   }
 
   /** Whether the audience has a listener in this process. */
@@ -254,7 +278,7 @@ export class Audiences {
   }
 
   #hasPresence(audience: string): boolean {
-    return audience.startsWith("c") && this.#optionsOf(audience.slice(1)).presence === true;
+    return isChannel(audience) && this.#optionsOf(audience.slice(1)).presence === true;
   }
 
   #optionsOf(channel: string): ChannelOptions {

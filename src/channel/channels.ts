@@ -7,6 +7,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
+import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
@@ -21,7 +22,7 @@ import type { Joined, Published, PublishOptions, RouterOptions } from "../router
 import { checkId } from "../router/checks.ts";
 import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
-import { Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
+import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
 import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import {
   type Channel,
@@ -45,8 +46,8 @@ import { UserCloser } from "./user_closer.ts";
 /** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
 const TURN_SUBSCRIPTIONS = 100;
 /**
- * How many subscriptions `paceClose()` ends per turn of the event loop. A connection is never split across
- * turns.
+ * How many subscriptions `paceClose()` and `replaced()` end per turn of the event loop. A connection is never
+ * split across turns.
  */
 const TURN_LEAVES = 10_000;
 /** For how many subscriptions `paceOpen()` admits connections per turn of the event loop. */
@@ -79,6 +80,8 @@ export interface SubscribeOptions extends MemberOptions {
 
 export class Channels {
   readonly requestLoad: RequestLoad;
+  /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
+  readonly rightsBudget: ByteBudget;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -109,6 +112,7 @@ export class Channels {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
     this.requestLoad = new RequestLoad(options.connectionChannelsMax, memory.bytesMax);
+    this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#feeds = new Feeds(clock, (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed));
@@ -145,6 +149,11 @@ export class Channels {
   /** Whether this node has received the subscribers and members of all connected nodes. */
   get synced(): boolean {
     return this.#audiences.synced;
+  }
+
+  /** Whether this node has reached `nodeSubscriptionsMax`. */
+  get isFull(): boolean {
+    return this.#audiences.isFull;
   }
 
   /**
@@ -297,6 +306,16 @@ export class Channels {
   }
 
   /**
+   * Must be called instead of `closed()` after a newer connection has taken the id of a local connection. If many
+   * connections with many channels are replaced together, they leave their channels over several turns.
+   */
+  replaced(connection: LocalConnection): void {
+    const { details: { userId }, outbox } = connection;
+    if (userId !== null) this.#leave(userAudience(userId), outbox, false);
+    this.#closeJobs.run(this.#closeJob(outbox, () => this.closed(connection)));
+  }
+
+  /**
    * Subscribes a connection of this node, like `Channel.add`. Rejects with `closed` unless `sink` is still
    * the socket of the connection.
    */
@@ -339,13 +358,14 @@ export class Channels {
    * channels close together, spreads the calls over turns of the event loop.
    */
   paceClose(connectionId: string, unregister: () => void): void {
-    this.#closeJobs.run(this.#closeJob(connectionId, unregister));
+    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+    this.#closeJobs.run(this.#closeJob(outbox, unregister));
   }
 
-  *#closeJob(connectionId: string, unregister: () => void): Job {
-    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+  /** Calls `close`, and counts the subscriptions of `outbox` as its cost. */
+  *#closeJob(outbox: Outbox | undefined, close: () => void): Job {
     const leaves = outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
-    unregister();
+    close();
     yield leaves;
   }
 
@@ -397,8 +417,7 @@ export class Channels {
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
-    const name = audience.slice(1);
-    if (audience === channelAudience(name)) this.#feeds.remove(name, outbox.sink);
+    if (isChannel(audience)) this.#feeds.remove(audience.slice(1), outbox.sink);
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
@@ -472,7 +491,7 @@ export class Channels {
   #reportMissed(): void {
     const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
-      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some((name) => name.startsWith("c"));
+      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
       if (isInChannel && outbox.sink.envelope !== undefined) this.#notify(outbox, frame);
     }
   }

@@ -523,6 +523,15 @@ const PROTECTIONS: readonly Guard[] = [
       "if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns",
   },
   {
+    harm: "clients with many channels block a node by replacing their connections at the same time",
+    file: "src/cluster/manager.ts",
+    guard: "this.#channels.replaced(connection);",
+    instead: "this.#channels.closed(connection);",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "if clients with 1,000 channels each are replaced at once, they leave their channels over several turns",
+  },
+  {
     harm: "clients that send requests and never read fill a node's memory with replies",
     file: "src/connection/outbox.ts",
     guard: "this.#memory.makeRoom(frame.byteLength + MESSAGE_MEMORY_BYTES);",
@@ -563,6 +572,22 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "if (channels === -1) {",
     testFile: "test/channel/channels.test.ts",
     testName: "a connection can be subscribed to at most connectionChannelsMax channels",
+  },
+  {
+    harm: "many connections fill a node's memory with subscriptions",
+    file: "src/server/client_channels.ts",
+    guard: "if (isExtra && this.#serving.channels.isFull) {",
+    instead: 'if (isExtra && channel === "") {',
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels",
+  },
+  {
+    harm: "many connections fill a node's memory with cached rights",
+    file: "src/server/client_rights.ts",
+    guard: "RIGHTS_MAX, OWN_RIGHTS + fitting);",
+    instead: "RIGHTS_MAX);",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "clients share one budget for cached rights, and each client can always cache 64",
   },
 ];
 
