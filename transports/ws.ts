@@ -184,7 +184,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.#sink = undefined;
     this.#book.stop();
     this.#tellTimer?.cancel();
-    for (const path of this.#table.openPaths()) path.end(CLOSE.leaving, "this node is leaving");
+    for (const path of this.#table.openPaths()) path.askToClose();
     if (this.#sockets.size === 0) return;
     const allClosed = new Promise<void>((resolve) => this.#onEmpty = resolve);
     const late = this.#context.clock.timer(STOP_TIMEOUT_MS, () => {

@@ -1,6 +1,6 @@
 /**
- * One socket between two nodes. The first message is a hello. Later text messages are further hellos, and
- * binary messages are packets.
+ * One socket between two nodes. The first message is a hello. Later text messages are further hellos or
+ * `LEAVING`, and binary messages are packets.
  */
 import type { Bytes } from "../src/lib/bytes.ts";
 import type { Clock, Timer } from "../src/lib/clock.ts";
@@ -19,6 +19,8 @@ const PROOF_TIMEOUT_MS = 10_000;
  */
 const UNPROVEN_QUEUE_BYTES_MAX = 1_048_576;
 const QUEUE_BYTES_MAX = 67_108_864;
+/** The last message of a node that stops. The receiver closes the socket. */
+const LEAVING = "the node is leaving";
 
 /** The reason this node closed a path. `WsTransport.counters` has a counter for each reason. */
 export type Refusal =
@@ -154,19 +156,22 @@ export class WsPath implements Path {
   }
 
   close(reason: string): void {
-    this.end(CLOSE.peerRefused, reason);
+    this.#end(CLOSE.peerRefused, reason);
   }
 
   refuse(why: Refusal, reason: string): void {
     if (!this.#open) return;
     this.#handlers.refused(this, why);
-    this.end(why === "too-large" ? CLOSE.tooLarge : CLOSE.peerRefused, reason);
+    this.#end(why === "too-large" ? CLOSE.tooLarge : CLOSE.peerRefused, reason);
   }
 
-  end(code: number, reason: string): void {
-    if (!this.#open) return;
-    this.#socket.close(code, reason);
-    this.#leave(reason);
+  /**
+   * Stops using the path, and asks the peer to close the socket. If this node closed the socket itself, its last
+   * packets could be lost: Deno's own WebSocket drops a closing socket as soon as another message arrives.
+   */
+  askToClose(): void {
+    this.send(LEAVING);
+    this.#leave(LEAVING);
   }
 
   terminate(): void {
@@ -174,6 +179,11 @@ export class WsPath implements Path {
   }
 
   #onMessage(data: string | Bytes): void {
+    if (data === LEAVING) {
+      // Also closes the socket after `askToClose()`, because both nodes may stop at the same time.
+      this.#socket.close(CLOSE.leaving, LEAVING);
+      this.#leave(LEAVING);
+    }
     if (!this.#open) return;
     if (typeof data === "string") this.#onHello(data);
     else if (this.hello === undefined) this.refuse("malformed", "a packet came before the hello");
@@ -209,6 +219,12 @@ export class WsPath implements Path {
   #onClose(code: number, reason: string): void {
     this.#leave(`the peer closed the socket: ${code} ${reason}`.trim());
     queueMicrotask(() => this.#handlers.closed(this));
+  }
+
+  #end(code: number, reason: string): void {
+    if (!this.#open) return;
+    this.#socket.close(code, reason);
+    this.#leave(reason);
   }
 
   #leave(reason: string): void {

@@ -291,6 +291,36 @@ describe("WsTransport", () => {
     expect(late.send("anything")).toBe(false);
   });
 
+  test("the last packet before stop() arrives even if closing a socket discards its unsent data, as on Deno", async () => {
+    const cluster = new WsCluster();
+    const { clock, network } = cluster;
+    const b = await cluster.node("b");
+    network.listen(origin("b"), (socket) =>
+      b.transport.accept({
+        bufferedBytes: 0,
+        send: (data) => clock.timer(1, () => socket.send(data)) !== undefined,
+        close: () => socket.terminate(),
+        terminate: () => socket.terminate(),
+      }, { address: "192.0.2.1:1", private: false, sameHost: false }));
+    const a = await cluster.node("a", [{ url: origin("b") }]);
+    await clock.runUntil(() => a.joined("b") && b.joined("a"), 5_000);
+    b.transport.send("a", utf8("last"));
+    void b.transport.stop();
+    await clock.runUntil(() => network.openEnds === 0, 100);
+    expect(a.lines.at(-1)).toBe("b: last");
+  });
+
+  test("two WsTransports that stop at the same time do not wait for a timeout", async () => {
+    const cluster = new WsCluster();
+    const a = await cluster.node("a", [{ url: origin("b") }]);
+    const b = await cluster.node("b");
+    await cluster.clock.runUntil(() => a.joined("b") && b.joined("a"), 5_000);
+    let stopped = 0;
+    for (const { transport } of [a, b]) void transport.stop().then(() => stopped++);
+    await cluster.clock.advance(10);
+    expect(stopped).toBe(2);
+  });
+
   test("the option `private` makes a WsTransport declare itself and its paths private", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("b") }]);
