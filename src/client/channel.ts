@@ -12,6 +12,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 
@@ -22,11 +23,6 @@ const PAUSE_MS = 3_000;
  * have timed out, so retries at a constant rate could keep it overloaded for ever.
  */
 const PAUSE_MS_MAX = 48_000;
-/**
- * A node refuses a subscription if `authorize` takes more than 10 s. This timeout is longer, so that the
- * client gets that refusal.
- */
-const SUBSCRIBE_TIMEOUT_MS = 15_000;
 
 /** The promise that `subscribe()` returns, and the functions that settle it. */
 interface Wanted {
@@ -186,7 +182,8 @@ export class Channel implements ClientChannel {
     const number = ++this.#lastNumber;
     this.#inFlight++;
     try {
-      await this.#ask(TOPIC.subscribe, request, { timeoutMs: SUBSCRIBE_TIMEOUT_MS }, true);
+      // Waits as long as the connection lasts. The node always replies, but may be throttling this client.
+      await this.#ask(TOPIC.subscribe, request, { timeoutMs: TIMER_MS_MAX }, true);
       if (this.#wanted !== wanted) return;
       wanted.resolve();
       wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);
@@ -197,8 +194,7 @@ export class Channel implements ClientChannel {
       const error = thrown as FlotillaError;
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
-      if (error.code === "timeout") void this.#enter(isNew);
-      else if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
+      if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
       else {
         // The subscription has failed permanently. The node may still grant a newer subscribe request, so
         // undo that request by unsubscribing.

@@ -82,13 +82,14 @@ describe("subscribe()", () => {
     expect(await subscribed).toBe("handler-failed");
   });
 
-  test("subscribe() retries if the node does not reply in time", async () => {
+  test("subscribe() accepts a late reply, and does not add requests to the backlog of a throttled connection", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
-    const client = await node.connect({ clock });
+    const client = await node.connect({ clock, heartbeatTimeoutMs: 600_000 });
     const subscribed = codeOf(client.channel("news").subscribe());
-    await clock.advance(15_100);
-    await accept(() => node.sockets[0], 2);
+    await clock.advance(100_000);
+    expect(subscriptions(node.sockets[0]).length).toBe(1);
+    await accept(() => node.sockets[0]);
     expect(await subscribed).toBe("resolved");
     client.close();
   });
