@@ -2,23 +2,25 @@ import { Deque } from "../lib/deque.ts";
 
 /**
  * Handles the messages of one client in order, with limited concurrency. A handler that returns a promise
- * counts as running until the promise settles. If a handler fails, all waiting messages are dropped, and
- * their `take()` calls resolve.
+ * counts as running until the promise settles. If a handler fails, all waiting and later messages are dropped,
+ * and their `take()` calls resolve.
  */
 export class Turns {
   readonly #concurrency: number;
   readonly #waiting = new Deque<(isDropped: boolean) => void>();
   #running = 0;
+  #hasFailed = false;
 
   constructor(concurrency: number) {
     this.#concurrency = concurrency;
   }
 
   /**
-   * Calls `handle` when it is the message's turn. Returns undefined if `handle` ran at once and returned no
-   * promise; otherwise, returns a promise that settles when the message is handled.
+   * Calls `handle` when it is the message's turn. Returns undefined if the message is dropped at once, or if
+   * `handle` ran at once and returned no promise. Otherwise, returns a promise that settles when the message is handled.
    */
   take(handle: () => unknown): Promise<void> | undefined {
+    if (this.#hasFailed) return undefined;
     if (this.#running < this.#concurrency) return this.#run(handle);
     return new Promise((resolve, reject) =>
       this.#waiting.pushBack((isDropped) => {
@@ -32,6 +34,7 @@ export class Turns {
   }
 
   #drop(): void {
+    this.#hasFailed = true;
     while (this.#waiting.size > 0) this.#waiting.popFront()?.(true);
   }
 

@@ -244,9 +244,13 @@ describe("limits", () => {
     expect(new Allowance(pace).use(1, 100)).toBe(0);
   });
 
-  describe.each([...ADAPTERS])("once a turn of the event loop is too long (%s)", (adapter) => {
-    const texts = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+  const texts = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+  /** The frames of all `texts`. If a client sends them in one write, the server reads them at once. */
+  const burst = Uint8Array.from(
+    texts.flatMap((text) => [0x81, 0x80 | text.length, 0, 0, 0, 0, ...utf8(text)]),
+  );
 
+  describe.each([...ADAPTERS])("once a turn of the event loop is too long (%s)", (adapter) => {
     /** Sends `texts` to a server that needs 1 ms for each. No timer fires until the test calls `advanceUntil()`. */
     async function flooded(isClosing = false) {
       const clock = new SimClock();
@@ -266,9 +270,7 @@ describe("limits", () => {
         await advanceUntil("the listener has closed", () => isClosed);
       });
       served.onMessage = () => void busyMs++;
-      // Uses one write, so that the server reads all messages at once.
-      const frameOf = (text: string): number[] => [0x81, 0x80 | text.length, 0, 0, 0, 0, ...utf8(text)];
-      client.sendRaw(Uint8Array.from(texts.flatMap(frameOf)));
+      client.sendRaw(burst);
       if (isClosing) client.sendClose(1000);
       await until("messages have arrived", () => served.messages.length > 100);
       await fixture.roundTrip();
@@ -304,6 +306,25 @@ describe("limits", () => {
       await advanceUntil("the socket has closed", () => served.closes.length > 0);
       expect(served.messages).toEqual(texts.slice(0, 501));
     });
+  });
+
+  test("after onMessage has rejected, it gets none of the messages that wait for a later turn", async () => {
+    const handled: unknown[] = [];
+    const cluster = new FakeCluster();
+    // Each message takes a second.
+    cluster.clock = { ...systemClock, now: () => systemClock.now() + handled.length * 1_000 };
+    const listener = await serve(cluster, {
+      port: 0,
+      onMessage(_id, text) {
+        handled.push(text);
+        return text === "500" ? Promise.reject(new Error("rejected on purpose")) : undefined;
+      },
+    });
+    ends.push(() => listener.close());
+    const client = await connect(listener);
+    client.sendRaw(burst);
+    await until("the client is closed", () => client.closeFrame() !== undefined);
+    expect(handled).toEqual(texts.slice(0, 501));
   });
 
   test("before a node shuts down, it handles the messages that its clients have sent", async () => {
