@@ -9,7 +9,7 @@ import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
-import { Allowance, Pace } from "../../src/server/sockets/pace.ts";
+import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -269,13 +269,14 @@ describe("limits", () => {
         void fixture.listener.close().then(() => isClosed = true);
         await advanceUntil("the listener has closed", () => isClosed);
       });
-      served.onMessage = () => void busyMs++;
+      const work = (): void => void busyMs++;
+      served.onMessage = work;
       client.sendRaw(burst);
       if (isClosing) client.sendClose(1000);
       await until("messages have arrived", () => served.messages.length > 100);
       await fixture.roundTrip();
       expect(served.messages.length).toBeLessThan(300);
-      return { client, served, advanceUntil };
+      return { client, served, clock, advanceUntil, work };
     }
 
     test("further messages wait for later turns, in order", async () => {
@@ -283,6 +284,14 @@ describe("limits", () => {
       client.send(OPCODE.text, "later");
       await advanceUntil("all messages are handled", () => served.messages.length > texts.length);
       expect(served.messages).toEqual([...texts, "later"]);
+    });
+
+    test("the work that handlers do in microtasks counts towards the later turns", async () => {
+      const { served, clock, work } = await flooded();
+      const before = served.messages.length;
+      served.onMessage = () => queueMicrotask(work);
+      await clock.advance(50);
+      expect(served.messages.length - before).toBe(2 * STEP_MESSAGES);
     });
 
     test("the close event follows the waiting messages", async () => {

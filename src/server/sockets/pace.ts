@@ -91,6 +91,7 @@ export class Pace {
   later(step: () => void): void {
     this.#steps.pushBack(step);
     this.busy();
+    this.#stepSoon();
   }
 
   stop(): void {
@@ -106,16 +107,21 @@ export class Pace {
       const isLate = this.#clock.now() > this.#lateAt;
       this.#share = isLate ? Math.max(this.#share / 2, SHARE_MIN) : Math.min(this.#share * 1.2, 1);
       this.#test = undefined;
-      if (this.#isBusy || this.#share < 1) this.#testLater();
+      if (this.#isBusy || this.#share < 1 || this.#steps.size > 0) this.#testLater();
       this.#isBusy = false;
-      this.#runSteps();
+      for (let left = this.#steps.size; left > 0; left--) this.#stepSoon();
     });
   }
 
-  #runSteps(): void {
-    while (this.#steps.size > 0 && this.#clock.now() <= this.#lateAt) this.#steps.popFront()?.();
-    this.#isTurnOver = this.#steps.size > 0;
-    if (this.#isTurnOver) this.busy();
+  /**
+   * Runs the next step, unless the turn is too long by then. Each step has its own timer, so that the microtasks
+   * of asynchronous handlers run before the next check of the time.
+   */
+  #stepSoon(): void {
+    this.#clock.timer(0, () => {
+      if (this.#clock.now() <= this.#lateAt) this.#steps.popFront()?.();
+      this.#isTurnOver = this.#steps.size > 0;
+    });
   }
 }
 
