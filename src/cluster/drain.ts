@@ -365,7 +365,10 @@ export class Drain {
   #isBusy(): boolean {
     const { directory, unhandled } = this.#parts;
     if (this.#hasStreams() || unhandled.messages > 0) return true;
-    for (const { outbox } of directory.localConnections()) if (outbox.departing) return true;
+    for (const { outbox } of directory.localConnections()) {
+      // A paused client may have left already, but its last messages have not been handled yet.
+      if (outbox.departing || outbox.sink.isPaused === true) return true;
+    }
     return false;
   }
 

@@ -27,7 +27,8 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    */
   readonly messagesIn?: number | undefined;
   /**
-   * Whether the server has stopped reading from the client for now, because the client has sent too much.
+   * Whether the server holds back the client's messages for now, because the client has sent too much or the node
+   * is busy. Can still be true after the client has closed the socket.
    */
   readonly isPaused?: boolean | undefined;
   /**

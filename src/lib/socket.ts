@@ -7,7 +7,8 @@ export interface Socket {
   /** How many bytes were given to `send()` but have not been passed to the kernel yet. */
   readonly bufferedBytes: number;
   /**
-   * Whether the server has stopped reading from the client for now, because the client has sent too much.
+   * Whether the server holds back the client's messages for now, because the client has sent too much or the node
+   * is busy. Can still be true after the client has closed the socket.
    */
   readonly isPaused?: boolean;
   /**

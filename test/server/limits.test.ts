@@ -362,6 +362,28 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
+  test("a shutdown waits for the messages of a client that has left while they wait for a later turn", async () => {
+    const handled: unknown[] = [];
+    const clock = new SimClock();
+    // Each message takes 2 ms.
+    const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
+    const { cluster, listener } = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
+      onMessage: (_id, text) => void handled.push(text),
+    });
+    ends.push(() => listener.close());
+    const client = await connect(listener, undefined, "/ws?id=alice");
+    client.sendRaw(Uint8Array.from([...burst, 0x88, 0x80, 0, 0, 0, 0]));
+    await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
+    expect(await cluster.routeText("alice", "an answer")).toBe(false);
+    let handledAtEnd: unknown[] | undefined;
+    void cluster.shutdown().then(() => handledAtEnd = [...handled]);
+    await until("the node has stopped, and the client is gone", async () => {
+      await clock.advance(50);
+      return handledAtEnd !== undefined && handled.length === texts.length;
+    });
+    expect(handledAtEnd).toEqual(texts);
+  });
+
   test("a shutdown waits until a client without the SDK has read its last messages", async () => {
     const node = await serveNode({ nodeId: "a", dev: true, raft: false });
     ends.push(() => node[Symbol.asyncDispose]());

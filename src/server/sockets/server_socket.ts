@@ -150,7 +150,7 @@ export class ServerSocket implements Socket {
   }
 
   get isPaused(): boolean {
-    return this.#paused;
+    return this.#paused || this.#backlog !== undefined;
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
