@@ -2,7 +2,7 @@
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { encodePong } from "../../src/client_protocol.ts";
-import { systemClock } from "../../src/lib/clock.ts";
+import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
@@ -224,7 +224,8 @@ test("the server keeps sending pongs to a throttled SDK client, and does not ter
   expect(checked(2)).toEqual([encodePong()]);
 });
 
-test("a socket handles its waiting messages at once, in order, if they would take more than 128 MiB", () => {
+/** Opens a socket that can pause, and that records the length of each message that it handles. */
+function pacedSocket(clock: Clock, lengths: number[]): { socket: ServerSocket; pace: Pace } {
   const nothing = (): void => {};
   const raw: RawSocket = {
     bufferedBytes: 0,
@@ -235,14 +236,31 @@ test("a socket handles its waiting messages at once, in order, if they would tak
     pause: () => true,
     resume: nothing,
   };
-  const lengths: number[] = [];
-  // Each message takes a second, and no timer fires.
-  const clock = Object.assign(new SimClock().view(), { now: () => lengths.length * 1_000 });
   const pace = new Pace(clock, resolveLimits());
   const events = { ...NO_EVENTS, message: ({ length }: string | Uint8Array) => void lengths.push(length) };
   const upgrade = { open: () => events, messageBytesMax: 2_000_000, visit: undefined };
   const socket = new ServerSocket(raw, upgrade, { clock, logger: silentLogger }, pace, nothing);
   socket.start();
+  return { socket, pace };
+}
+
+test("messages wait for a later turn once about 1,000 have arrived without a pause for microtasks", async () => {
+  const lengths: number[] = [];
+  const clock = new SimClock();
+  const { socket } = pacedSocket(clock, lengths);
+  for (let count = 0; count < 640; count++) socket.received("");
+  await Promise.resolve();
+  for (let count = 0; count < 2_000; count++) socket.received("");
+  expect(lengths.length).toBe(640 + 1_023);
+  await clock.advance(0);
+  expect(lengths.length).toBe(2_640);
+});
+
+test("a socket handles its waiting messages at once, in order, if they would take more than 128 MiB", () => {
+  const lengths: number[] = [];
+  // Each message takes a second, and no timer fires.
+  const clock = Object.assign(new SimClock().view(), { now: () => lengths.length * 1_000 });
+  const { socket, pace } = pacedSocket(clock, lengths);
   const bytes = new Uint8Array(2_000_000);
   const sent = Array.from({ length: 262 }, (_, index) => 1_000_000 + index);
   for (const length of sent.slice(0, -1)) socket.received(bytes.subarray(0, length));

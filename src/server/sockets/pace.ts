@@ -19,6 +19,11 @@ const LATE_MS = 50;
 const SHARE_MIN = 0.01;
 /** How many messages the server handles between two checks of whether the turn has become too long. */
 export const STEP_MESSAGES = 64;
+/**
+ * How many messages the server handles before it lets microtasks run. Until then, the clock does not show the work
+ * of asynchronous handlers. Deno reads all sockets that have data before it runs any microtask.
+ */
+const UNTIMED_MESSAGES_MAX = 1_024;
 /** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
 const BACKLOG_BYTES_MAX = 134_217_728;
 
@@ -37,6 +42,8 @@ export class Pace {
   #lateAt = 0;
   #isBusy = false;
   #messages = 0;
+  /** About how many messages have arrived since microtasks last ran. */
+  #untimedMessages = 0;
   /** Whether the current turn of the event loop was found to be too long. */
   #isTurnOver = false;
   /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
@@ -82,7 +89,10 @@ export class Pace {
     if (++this.#messages === STEP_MESSAGES) {
       this.#messages = 0;
       this.busy();
+      if (this.#untimedMessages === 0) queueMicrotask(() => this.#untimedMessages = 0);
+      this.#untimedMessages += STEP_MESSAGES;
       this.#isTurnOver = this.#clock.now() > this.#lateAt;
+      this.#isTurnOver ||= this.#untimedMessages >= UNTIMED_MESSAGES_MAX;
     }
     return this.#isTurnOver;
   }
