@@ -2,7 +2,7 @@ import { type ChannelOptions, CHANNELS_DEFAULTS, isChannelOptions } from "../cha
 import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
-import { type Clock, systemClock } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { briefLogger } from "../lib/brief_logger.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
@@ -23,6 +23,7 @@ import { type Random, systemRandom } from "../lib/random.ts";
 import { faultOfRedisUrl } from "../lib/redis.ts";
 import { isServerRuntime } from "../lib/runtime.ts";
 import { type Secret, SECRET_RULE } from "../lib/secret.ts";
+import { serverClock } from "../lib/server_clock.ts";
 import { TLS_FILES_RULE, type TlsFiles } from "../lib/tls_files.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import { LINK_DEFAULTS, type LinkOptions } from "../link/options.ts";
@@ -312,7 +313,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   ...RAFT_NODE_DEFAULTS,
   witness: undefined,
   logger: consoleLogger,
-  clock: systemClock,
+  clock: serverClock,
   random: systemRandom,
 };
 

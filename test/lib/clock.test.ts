@@ -1,5 +1,11 @@
+import { once } from "node:events";
+import net from "node:net";
 import { describe, expect, test } from "bun:test";
+import { createCluster } from "../../mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { PacedJobs } from "../../src/lib/paced_jobs.ts";
+import { pausingClock } from "../../src/lib/server_clock.ts";
+import { SimClock } from "../support/sim_clock.ts";
 
 describe("systemClock", () => {
   test("a 0 ms timer fires in a later turn of the event loop, even if the runtime lacks setImmediate", async () => {
@@ -19,5 +25,50 @@ describe("systemClock", () => {
       }
     }
     expect(fired).toEqual(["with, now", "with, later", "without, now", "without, later"]);
+  });
+});
+
+describe("the clock of a node", () => {
+  test("lets the node read its sockets between the turns of a long job", async () => {
+    const { clock } = createCluster({ nodeId: "a", dev: true }).serving;
+    const server = net.createServer().listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const sender = net.connect((server.address() as net.AddressInfo).port, "127.0.0.1").setNoDelay();
+    const [[receiver]] = await Promise.all([once(server, "connection"), once(sender, "connect")]);
+    let reads = 0;
+    receiver.on("data", () => reads++);
+    const { promise: done, resolve } = Promise.withResolvers<void>();
+    function* job() {
+      for (let turn = 0; turn < 20; turn++) {
+        sender.write("x");
+        for (const until = clock.now() + 10; clock.now() < until;);
+        yield 1;
+      }
+      resolve();
+    }
+    new PacedJobs(clock, 1).run(job());
+    await done;
+    sender.destroy();
+    receiver.destroy();
+    server.close();
+    expect(reads).toBeGreaterThan(2);
+  });
+
+  test("on Deno, delays the 0 ms timers after a long turn by 1 ms, and can still cancel them", async () => {
+    const sim = new SimClock();
+    let busyMs = 0;
+    const clock = pausingClock({ ...systemClock, timer: sim.timer.bind(sim), now: () => sim.now() + busyMs });
+    const fired: string[] = [];
+    const timer = (name: string) => clock.timer(0, () => void fired.push(`${name} ${sim.now()}`));
+    timer("first");
+    const cancelled = timer("cancelled");
+    busyMs = 100;
+    timer("second");
+    await sim.advance(0);
+    cancelled.cancel();
+    await sim.advance(1);
+    timer("third");
+    await sim.advance(1);
+    expect(fired).toEqual(["first 1", "second 1", "third 1"]);
   });
 });
