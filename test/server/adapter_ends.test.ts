@@ -256,6 +256,24 @@ test("messages wait for a later turn once about 1,000 have arrived without a pau
   expect(lengths.length).toBe(2_640);
 });
 
+test("waiting messages are handled even if other work makes every turn too long", async () => {
+  const lengths: number[] = [];
+  const sim = new SimClock();
+  let busyMs = 0;
+  const { socket } = pacedSocket({
+    now: () => sim.now() + busyMs,
+    wallTime: () => sim.wallTime(),
+    timer: (delayMs, fire) =>
+      sim.timer(delayMs, () => {
+        busyMs += 200;
+        fire();
+      }),
+  }, lengths);
+  for (let count = 0; count < 1_200; count++) socket.received("");
+  await sim.advance(500);
+  expect(lengths.length).toBe(1_200);
+});
+
 test("a socket handles its waiting messages at once, in order, if they would take more than 128 MiB", () => {
   const lengths: number[] = [];
   // Each message takes a second, and no timer fires.

@@ -291,7 +291,8 @@ describe("limits", () => {
       const before = served.messages.length;
       served.onMessage = () => queueMicrotask(work);
       await clock.advance(50);
-      expect(served.messages.length - before).toBe(2 * STEP_MESSAGES);
+      // Two steps fit into the time for waiting messages, which starts again after 50 ms.
+      expect(served.messages.length - before).toBe(4 * STEP_MESSAGES);
     });
 
     test("the close event follows the waiting messages", async () => {

@@ -24,6 +24,8 @@ export const STEP_MESSAGES = 64;
  * of asynchronous handlers. Deno reads all sockets that have data before it runs any microtask.
  */
 const UNTIMED_MESSAGES_MAX = 1_024;
+/** How long the server may handle waiting messages for each measurement of the event loop lag, in ms. */
+const SLICE_MS = 100;
 /** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
 const BACKLOG_BYTES_MAX = 134_217_728;
 
@@ -48,6 +50,8 @@ export class Pace {
   #isTurnOver = false;
   /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
   readonly #steps = new Deque<() => void>();
+  /** The current time slice for steps. It starts with its first step, so that other work cannot use it up before. */
+  #slice: { endsAt?: number } = {};
 
   constructor(clock: Clock, limits: ResolvedLimits) {
     this.#clock = clock;
@@ -113,6 +117,7 @@ export class Pace {
 
   #testLater(): void {
     this.#lateAt = this.#clock.now() + TEST_MS + LATE_MS;
+    this.#slice = {};
     this.#test = this.#clock.timer(TEST_MS, () => {
       const isLate = this.#clock.now() > this.#lateAt;
       this.#share = isLate ? Math.max(this.#share / 2, SHARE_MIN) : Math.min(this.#share * 1.2, 1);
@@ -124,12 +129,15 @@ export class Pace {
   }
 
   /**
-   * Runs the next step, unless the turn is too long by then. Each step has its own timer, so that the microtasks
+   * Runs the next step, unless the time slice has ended by then. Each step has its own timer, so that the microtasks
    * of asynchronous handlers run before the next check of the time.
    */
   #stepSoon(): void {
+    const slice = this.#slice;
     this.#clock.timer(0, () => {
-      if (this.#clock.now() <= this.#lateAt) this.#steps.popFront()?.();
+      const now = this.#clock.now();
+      slice.endsAt ??= now + SLICE_MS;
+      if (now <= slice.endsAt) this.#steps.popFront()?.();
       this.#isTurnOver = this.#steps.size > 0;
     });
   }
