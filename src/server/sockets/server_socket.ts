@@ -325,6 +325,7 @@ export class ServerSocket implements Socket {
     const end = { code: code === 0 ? ABNORMAL : code, reason };
     if (this.#backlog === undefined) return queueMicrotask(() => this.#end(end.code, reason));
     this.#backlog.end ??= end;
+    this.#cut?.cancel();
     this.#leave("closing");
   }
 
