@@ -4,6 +4,7 @@ import type { Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { afterClose } from "./after_close.ts";
 import { Channel, type ChannelFrame } from "./channel.ts";
 import { checkData } from "./checks.ts";
@@ -216,6 +217,15 @@ export class Client implements FlotillaClient {
     const connection = await this.#dialler.dial(signal);
     connection.replied = (number, data) => this.#requests.replied(number, data);
     connection.isAwaited = () => this.#requests.isWaitingFor(connection);
+    // No channel has an empty name, so this request has no effect.
+    connection.confirm = () =>
+      void this.#requests.ask(
+        TOPIC.unsubscribe,
+        "",
+        { timeoutMs: TIMER_MS_MAX },
+        (send) => send(connection),
+        true,
+      ).catch(() => {});
     try {
       await this.#introduce(connection, signal);
     } catch (thrown) {

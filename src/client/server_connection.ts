@@ -48,6 +48,8 @@ export class ServerConnection implements StreamFeedback {
   replied: (number: number, data: ReplyData) => void = () => {};
   /** Returns whether any request sent on this connection is still awaiting a reply. */
   isAwaited: () => boolean = () => false;
+  /** Sends a request that has no effect. Its reply shows that the node has read all earlier messages. */
+  confirm: () => void = () => {};
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
@@ -65,6 +67,7 @@ export class ServerConnection implements StreamFeedback {
   #held: (string | Bytes)[] = [];
   /** Whether the node is shutting down. This connection then only waits for the last replies. */
   #leaving = false;
+  #hasSentMessages = false;
   #closing = false;
   #closedHere = false;
   /** The URL to which a leaving node has redirected the client. */
@@ -115,6 +118,7 @@ export class ServerConnection implements StreamFeedback {
    * is shutting down.
    */
   send(data: string | Bytes): boolean {
+    this.#hasSentMessages ||= typeof data === "string" || data[0] === KIND.message;
     return !this.#leaving && this.#socket.send(data);
   }
 
@@ -267,6 +271,8 @@ export class ServerConnection implements StreamFeedback {
    */
   #leave(redirect: string | null): void {
     this.#redirect = redirect ?? undefined;
+    // A busy or throttling node may need longer to read the messages than a closing socket would wait.
+    if (this.#hasSentMessages) this.confirm();
     this.#leaving = true;
     this.#leaveIfAnswered();
   }

@@ -285,6 +285,22 @@ describe("a client that has reconnected", () => {
     expect([node.heard[1], node.sockets.length]).toEqual(["newer", 2]);
     client.close();
   });
+
+  test("after goodbye, a client keeps its connection until the node has read its messages", async () => {
+    const node = new AnsweringNode();
+    const client = await node.connect();
+    node.isSilent = true;
+    const [socket] = node.sockets as [FakeSocket];
+    const isStarted = new Promise((resolve) => client.on("message", resolve));
+    socket.say("ready");
+    await isStarted;
+    client.send("last");
+    socket.say(encodeGoodbye(null));
+    expect(socket.closedWith).toBeUndefined();
+    socket.say(encodeReply((socket.frames.at(-1) as RequestFrame).number, ""));
+    expect(socket.closedWith?.code).toBe(1000);
+    client.close();
+  });
 });
 
 test.each<[string, string, () => Promise<void>]>([
