@@ -19,6 +19,9 @@ import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts"
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
 
+/** How a connection ends after the node's `goodbye`. */
+const LEFT: ClientClose = { code: CLOSE.leaving, reason: "the node is shutting down" };
+
 /** The first message that a node sends to a client. */
 export type Hello = Extract<ToClient, { kind: "hello" }>;
 
@@ -169,7 +172,9 @@ export class ServerConnection implements StreamFeedback {
   }
 
   #ended(close: ClientClose, events: ConnectionEvents): void {
-    const end = this.#verdict ?? close;
+    // A node that stops without waiting may reset the connection, because the client has sent something since.
+    const isCutOff = this.#leaving && close.code === ABNORMAL;
+    const end = this.#verdict ?? (isCutOff ? LEFT : close);
     this.#closing = true;
     this.#failStreams("node-lost", `the connection closed with ${end.code} ${end.reason}`.trimEnd());
     events.ended(this.#redirect === undefined ? end : { ...end, redirect: this.#redirect });
@@ -279,7 +284,7 @@ export class ServerConnection implements StreamFeedback {
 
   #leaveIfAnswered(): void {
     if (this.isAwaited()) return;
-    this.#abandon(CLOSE.leaving, "the node is shutting down", "node-lost", CLOSE.normal);
+    this.#abandon(LEFT.code, LEFT.reason, "node-lost", CLOSE.normal);
   }
 
   #refuse(problem: string): void {

@@ -301,6 +301,24 @@ describe("a client that has reconnected", () => {
     expect(socket.closedWith?.code).toBe(1000);
     client.close();
   });
+
+  test("a client follows the redirect of a goodbye even if the connection then breaks", async () => {
+    const node = new AnsweringNode();
+    const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
+    node.isSilent = true;
+    const [socket] = node.sockets as [FakeSocket];
+    const isStarted = new Promise((resolve) => client.on("message", resolve));
+    socket.say("ready");
+    await isStarted;
+    const disconnected = new Promise((resolve) => client.on("disconnect", resolve));
+    client.send("last");
+    socket.say(encodeGoodbye("ws://next.example/ws"));
+    socket.lose(1006);
+    expect(await disconnected).toMatchObject({ code: 1001 });
+    await until("the client connects again", () => node.sockets.length === 2);
+    expect(node.sockets[1]?.url).toContain("next.example");
+    client.close();
+  });
 });
 
 test.each<[string, string, () => Promise<void>]>([
