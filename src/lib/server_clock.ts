@@ -1,12 +1,13 @@
 import { type Clock, systemClock } from "./clock.ts";
 
-/** How long 0 ms timers may keep the event loop busy before they have to pause, in ms. */
+/** How long a chain of 0 ms timers may keep the event loop busy before it has to pause, in ms. */
 const BUSY_MS_MAX = 20;
 const PAUSE_MS = 1;
 
 /**
- * Returns a clock whose 0 ms timers all pause briefly once they have kept the event loop busy for `BUSY_MS_MAX`.
- * Timers that are set by the callbacks of each other count together.
+ * Returns a clock that briefly pauses all chains of 0 ms timers once one chain has lasted `BUSY_MS_MAX`. In a chain,
+ * each timer is set by the callback of the previous one. The first timer is never delayed, because outboxes
+ * use such timers to detect the end of a turn.
  */
 export function pausingClock(clock: Clock): Clock {
   /** While a 0 ms timer fires: when the first timer of its chain was set. */
@@ -26,6 +27,7 @@ export function pausingClock(clock: Clock): Clock {
     timer(delayMs, fire) {
       if (delayMs !== 0) return clock.timer(delayMs, fire);
       const since = chainSince ?? clock.now();
+      if (chainSince === undefined) return clock.timer(0, () => run(fire, since));
       let timer = clock.timer(0, () => {
         if (!isPausing && clock.now() - since > BUSY_MS_MAX) {
           isPausing = true;

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { describe, expect, test } from "bun:test";
 import { createCluster } from "../../mod.ts";
-import { systemClock } from "../../src/lib/clock.ts";
+import { systemClock, type Timer } from "../../src/lib/clock.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { pausingClock } from "../../src/lib/server_clock.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -54,21 +54,22 @@ describe("the clock of a node", () => {
     expect(reads).toBeGreaterThan(2);
   });
 
-  test("on Deno, delays the 0 ms timers after a long turn by 1 ms, and can still cancel them", async () => {
+  test("on Deno, pauses only the 0 ms timers that continue a long chain, and can still cancel them", async () => {
     const sim = new SimClock();
     let busyMs = 0;
     const clock = pausingClock({ ...systemClock, timer: sim.timer.bind(sim), now: () => sim.now() + busyMs });
     const fired: string[] = [];
-    const timer = (name: string) => clock.timer(0, () => void fired.push(`${name} ${sim.now()}`));
-    timer("first");
-    const cancelled = timer("cancelled");
-    busyMs = 100;
-    timer("second");
+    const timer = (name: string): Timer => clock.timer(0, () => void fired.push(`${name} ${sim.now()}`));
+    let cancelled: Timer | undefined;
+    clock.timer(0, () => {
+      timer("chained");
+      cancelled = timer("cancelled");
+      busyMs = 100;
+    });
+    timer("single");
     await sim.advance(0);
-    cancelled.cancel();
+    cancelled?.cancel();
     await sim.advance(1);
-    timer("third");
-    await sim.advance(1);
-    expect(fired).toEqual(["first 1", "second 1", "third 1"]);
+    expect(fired).toEqual(["single 0", "chained 1"]);
   });
 });
