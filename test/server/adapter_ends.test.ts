@@ -277,14 +277,14 @@ test("waiting messages are handled even if other work makes every turn too long"
 test("the close timeout does not drop the waiting messages of a socket that has closed in time", async () => {
   const lengths: number[] = [];
   const sim = new SimClock();
-  // Each message takes a second, so the node handles 64 messages for each 50 ms of `sim`.
+  // Each message takes a second, so the node handles 64 messages for each 2 ms of `sim`.
   const clock = Object.assign(sim.view(), { now: () => sim.now() + lengths.length * 1_000 });
   const { socket } = pacedSocket(clock, lengths);
-  for (let count = 0; count < 8_000; count++) socket.received("");
+  for (let count = 0; count < 170_000; count++) socket.received("");
   socket.closing();
   socket.ended(1009, "");
   await sim.advance(10_000);
-  expect(lengths.length).toBe(8_000);
+  expect(lengths.length).toBe(170_000);
 });
 
 test("a socket handles its waiting messages at once, in order, if they would take more than 128 MiB", () => {

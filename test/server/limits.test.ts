@@ -290,9 +290,8 @@ describe("limits", () => {
       const { served, clock, work } = await flooded();
       const before = served.messages.length;
       served.onMessage = () => queueMicrotask(work);
-      await clock.advance(50);
-      // Two steps fit into the time for waiting messages, which starts again after 50 ms.
-      expect(served.messages.length - before).toBe(4 * STEP_MESSAGES);
+      await clock.advance(0);
+      expect(served.messages.length - before).toBe(2 * STEP_MESSAGES);
     });
 
     test("the close event follows the waiting messages", async () => {

@@ -24,8 +24,10 @@ export const STEP_MESSAGES = 64;
  * of asynchronous handlers. Deno reads all sockets that have data before it runs any microtask.
  */
 const UNTIMED_MESSAGES_MAX = 1_024;
-/** How long the server may handle waiting messages for each measurement of the event loop lag, in ms. */
+/** How long the server may handle waiting messages before it pauses, in ms. */
 const SLICE_MS = 100;
+/** The pause between two time slices, in ms. With 0, Deno would not read its sockets: see `serverClock`. */
+const PAUSE_MS = 2;
 /** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
 const BACKLOG_BYTES_MAX = 134_217_728;
 
@@ -50,8 +52,10 @@ export class Pace {
   #isTurnOver = false;
   /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
   readonly #steps = new Deque<() => void>();
-  /** The current time slice for steps. It starts with its first step, so that other work cannot use it up before. */
-  #slice: { endsAt?: number } = {};
+  /** The number of pending timers of `#stepAfter()`. */
+  #stepTimers = 0;
+  /** The end of the current time slice. A slice starts with its first step, so other work cannot use it up before. */
+  #sliceEndsAt: number | undefined;
 
   constructor(clock: Clock, limits: ResolvedLimits) {
     this.#clock = clock;
@@ -105,7 +109,7 @@ export class Pace {
   later(step: () => void): void {
     this.#steps.pushBack(step);
     this.busy();
-    this.#stepSoon();
+    this.#stepAfter(0);
   }
 
   stop(): void {
@@ -117,14 +121,12 @@ export class Pace {
 
   #testLater(): void {
     this.#lateAt = this.#clock.now() + TEST_MS + LATE_MS;
-    this.#slice = {};
     this.#test = this.#clock.timer(TEST_MS, () => {
       const isLate = this.#clock.now() > this.#lateAt;
       this.#share = isLate ? Math.max(this.#share / 2, SHARE_MIN) : Math.min(this.#share * 1.2, 1);
       this.#test = undefined;
-      if (this.#isBusy || this.#share < 1 || this.#steps.size > 0) this.#testLater();
+      if (this.#isBusy || this.#share < 1) this.#testLater();
       this.#isBusy = false;
-      for (let left = this.#steps.size; left > 0; left--) this.#stepSoon();
     });
   }
 
@@ -132,13 +134,16 @@ export class Pace {
    * Runs the next step, unless the time slice has ended by then. Each step has its own timer, so that the microtasks
    * of asynchronous handlers run before the next check of the time.
    */
-  #stepSoon(): void {
-    const slice = this.#slice;
-    this.#clock.timer(0, () => {
+  #stepAfter(delayMs: number): void {
+    this.#stepTimers++;
+    this.#clock.timer(delayMs, () => {
       const now = this.#clock.now();
-      slice.endsAt ??= now + SLICE_MS;
-      if (now <= slice.endsAt) this.#steps.popFront()?.();
+      this.#sliceEndsAt ??= now + SLICE_MS;
+      if (now <= this.#sliceEndsAt) this.#steps.popFront()?.();
       this.#isTurnOver = this.#steps.size > 0;
+      if (--this.#stepTimers > 0) return;
+      this.#sliceEndsAt = undefined;
+      for (let left = this.#steps.size; left > 0; left--) this.#stepAfter(PAUSE_MS);
     });
   }
 }
