@@ -12,6 +12,8 @@ const REMEMBERED_BYTES_MAX = 33_554_432;
 const OVERHEAD_BYTES = 512;
 /** A margin for the age that a client reports for a request, because its clock may be coarse. In ms. */
 const AGE_TOLERANCE_MS = 1_000;
+/** The maximum number of clients in `Replies.#retriedOn`. */
+const RETRYING_CLIENTS_MAX = 10_000;
 
 interface Remembered {
   readonly id: string;
@@ -39,6 +41,11 @@ export class Replies {
   #bytes = 0;
   /** If a request arrived after this time, its reply is still in `#replies`. */
   #completeSince = Infinity;
+  /**
+   * For each client whose retry has arrived before the original request: when the retry's connection opened. The
+   * original may still wait on an older connection, and a busy node may evict the reply in the meantime.
+   */
+  readonly #retriedOn = new Map<string, number>();
 
   constructor(clock: Pick<Clock, "now">) {
     this.#clock = clock;
@@ -65,7 +72,8 @@ export class Replies {
     answer: () => Promise<string | Uint8Array | FlotillaError>,
   ): Promise<Bytes> {
     this.#forgetOld();
-    const id = `${hex(sender)} ${number}`;
+    const client = hex(sender);
+    const id = `${client} ${number}`;
     const known = this.#replies.get(id);
     if (known !== undefined) return frameForRetry(known, number, connectedAt);
     // Counts `ageMs` back from the earliest time at which the client can have sent the retry. The arrival time
@@ -73,6 +81,10 @@ export class Replies {
     if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
       return Promise.resolve(lost(number, "the node no longer knows whether it has handled the request"));
     }
+    if (connectedAt < (this.#retriedOn.get(client) ?? -Infinity)) {
+      return Promise.resolve(lost(number, "the client has a newer connection"));
+    }
+    if (ageMs > 0) this.#recordRetry(client, connectedAt);
     const frame = answer().then((data) => encodeReply(number, data));
     const remembered: Remembered = {
       id,
@@ -97,6 +109,13 @@ export class Replies {
       this.#forgetOld();
     });
     return frame;
+  }
+
+  #recordRetry(client: string, connectedAt: number): void {
+    this.#retriedOn.delete(client);
+    this.#retriedOn.set(client, connectedAt);
+    if (this.#retriedOn.size <= RETRYING_CLIENTS_MAX) return;
+    this.#retriedOn.delete(this.#retriedOn.keys().next().value as string);
   }
 
   #forgetOld(): void {

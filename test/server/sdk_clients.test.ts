@@ -277,6 +277,21 @@ test("a node rejects a request with `node-lost` if the request is too old to be 
   expect(handled).toBe(1);
 });
 
+test("a node does not handle a request again if its retry has overtaken it and is no longer cached", async () => {
+  const clock = new SimClock();
+  const replies = new Replies(clock);
+  replies.clientConnected();
+  let handled = 0;
+  const answer = (): Promise<string> => Promise.resolve(`${++handled}`);
+  const sender = new Uint8Array(12);
+  const original: RequestFrame = { kind: "request", number: 1, ageMs: 0, sender, topic: 1, data: "" };
+  await clock.advance(5_000);
+  await replies.to({ ...original, ageMs: 500 }, clock.now(), answer);
+  await clock.advance(61_000);
+  const frame = decodeToClient(await replies.to(original, 0, answer));
+  expect([handled, frame]).toMatchObject([1, { data: { code: "node-lost" } }]);
+});
+
 test("a restarted node that begins to listen late refuses a retry that its previous process may have handled", async () => {
   const clock = new SimClock();
   const replies = new Replies(clock);
