@@ -60,7 +60,8 @@ export class ConnectionHealth {
    * a socket refuses messages during an ordinary closing handshake, and is unregistered only afterwards.
    */
   #hasEnded(outbox: Outbox): boolean {
-    if (outbox.open || outbox.departing) return false;
+    // A paused socket is unregistered when its last messages have been handled.
+    if (outbox.open || outbox.departing || outbox.sink.isPaused === true) return false;
     if (this.#closing.has(outbox)) return true;
     this.#closing.add(outbox);
     return false;

@@ -66,6 +66,14 @@ describe("ConnectionHealth", () => {
     expect(stale()).toEqual(["alice"]);
   });
 
+  test("a closed socket does not count as stale while its last messages wait", () => {
+    const { connect, stale } = node();
+    const { outbox } = connect("alice");
+    outbox.closed();
+    Object.assign(outbox.sink, { isPaused: true });
+    expect([stale(), stale()]).toEqual([[], []]);
+  });
+
   test("the health check splits 40,000 connections into batches without skipping a connection", () => {
     const { connect, stale } = node();
     for (let count = 0; count < 40_000; count++) {
