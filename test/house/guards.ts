@@ -505,6 +505,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "further messages wait for later turns, in order",
   },
   {
+    harm: "clients block a node with a burst of messages for an asynchronous handler",
+    file: "src/server/sockets/pace.ts",
+    guard: "this.#isTurnOver ||= this.#untimedMessages >= UNTIMED_MESSAGES_MAX;",
+    instead: "",
+    testFile: "test/server/adapter_ends.test.ts",
+    testName: "messages wait for a later turn once about 1,000 have arrived without a pause for microtasks",
+  },
+  {
     harm: "clients whose identities list many channels block a node by connecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield subscriptions;",
