@@ -19,6 +19,9 @@ import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts"
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
 
+/** How a connection ends after the node's `goodbye`. */
+const LEFT: ClientClose = { code: CLOSE.leaving, reason: "the node is shutting down" };
+
 /** The first message that a node sends to a client. */
 export type Hello = Extract<ToClient, { kind: "hello" }>;
 
@@ -48,6 +51,8 @@ export class ServerConnection implements StreamFeedback {
   replied: (number: number, data: ReplyData) => void = () => {};
   /** Returns whether any request sent on this connection is still awaiting a reply. */
   isAwaited: () => boolean = () => false;
+  /** Sends a request that has no effect. Its reply shows that the node has read all earlier messages. */
+  confirm: () => void = () => {};
   /** Called when the connection has ended, even if `start()` has not been called. */
   over: () => void = () => {};
   /**
@@ -65,6 +70,7 @@ export class ServerConnection implements StreamFeedback {
   #held: (string | Bytes)[] = [];
   /** Whether the node is shutting down. This connection then only waits for the last replies. */
   #leaving = false;
+  #hasSentMessages = false;
   #closing = false;
   #closedHere = false;
   /** The URL to which a leaving node has redirected the client. */
@@ -115,6 +121,7 @@ export class ServerConnection implements StreamFeedback {
    * is shutting down.
    */
   send(data: string | Bytes): boolean {
+    this.#hasSentMessages ||= typeof data === "string" || data[0] === KIND.message;
     return !this.#leaving && this.#socket.send(data);
   }
 
@@ -165,7 +172,9 @@ export class ServerConnection implements StreamFeedback {
   }
 
   #ended(close: ClientClose, events: ConnectionEvents): void {
-    const end = this.#verdict ?? close;
+    // A node that stops without waiting may reset the connection, because the client has sent something since.
+    const isCutOff = this.#leaving && close.code === ABNORMAL;
+    const end = this.#verdict ?? (isCutOff ? LEFT : close);
     this.#closing = true;
     this.#failStreams("node-lost", `the connection closed with ${end.code} ${end.reason}`.trimEnd());
     events.ended(this.#redirect === undefined ? end : { ...end, redirect: this.#redirect });
@@ -267,13 +276,15 @@ export class ServerConnection implements StreamFeedback {
    */
   #leave(redirect: string | null): void {
     this.#redirect = redirect ?? undefined;
+    // A busy or throttling node may need longer to read the messages than a closing socket would wait.
+    if (this.#hasSentMessages) this.confirm();
     this.#leaving = true;
     this.#leaveIfAnswered();
   }
 
   #leaveIfAnswered(): void {
     if (this.isAwaited()) return;
-    this.#abandon(CLOSE.leaving, "the node is shutting down", "node-lost", CLOSE.normal);
+    this.#abandon(LEFT.code, LEFT.reason, "node-lost", CLOSE.normal);
   }
 
   #refuse(problem: string): void {

@@ -9,7 +9,7 @@ import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
-import { Allowance, Pace } from "../../src/server/sockets/pace.ts";
+import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -244,9 +244,13 @@ describe("limits", () => {
     expect(new Allowance(pace).use(1, 100)).toBe(0);
   });
 
-  describe.each([...ADAPTERS])("once a turn of the event loop is too long (%s)", (adapter) => {
-    const texts = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+  const texts = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+  /** The frames of all `texts`. If a client sends them in one write, the server reads them at once. */
+  const burst = Uint8Array.from(
+    texts.flatMap((text) => [0x81, 0x80 | text.length, 0, 0, 0, 0, ...utf8(text)]),
+  );
 
+  describe.each([...ADAPTERS])("once a turn of the event loop is too long (%s)", (adapter) => {
     /** Sends `texts` to a server that needs 1 ms for each. No timer fires until the test calls `advanceUntil()`. */
     async function flooded(isClosing = false) {
       const clock = new SimClock();
@@ -265,15 +269,14 @@ describe("limits", () => {
         void fixture.listener.close().then(() => isClosed = true);
         await advanceUntil("the listener has closed", () => isClosed);
       });
-      served.onMessage = () => void busyMs++;
-      // Uses one write, so that the server reads all messages at once.
-      const frameOf = (text: string): number[] => [0x81, 0x80 | text.length, 0, 0, 0, 0, ...utf8(text)];
-      client.sendRaw(Uint8Array.from(texts.flatMap(frameOf)));
+      const work = (): void => void busyMs++;
+      served.onMessage = work;
+      client.sendRaw(burst);
       if (isClosing) client.sendClose(1000);
       await until("messages have arrived", () => served.messages.length > 100);
       await fixture.roundTrip();
       expect(served.messages.length).toBeLessThan(300);
-      return { client, served, advanceUntil };
+      return { client, served, clock, advanceUntil, work };
     }
 
     test("further messages wait for later turns, in order", async () => {
@@ -281,6 +284,14 @@ describe("limits", () => {
       client.send(OPCODE.text, "later");
       await advanceUntil("all messages are handled", () => served.messages.length > texts.length);
       expect(served.messages).toEqual([...texts, "later"]);
+    });
+
+    test("the work that handlers do in microtasks counts towards the later turns", async () => {
+      const { served, clock, work } = await flooded();
+      const before = served.messages.length;
+      served.onMessage = () => queueMicrotask(work);
+      await clock.advance(0);
+      expect(served.messages.length - before).toBe(2 * STEP_MESSAGES);
     });
 
     test("the close event follows the waiting messages", async () => {
@@ -304,6 +315,25 @@ describe("limits", () => {
       await advanceUntil("the socket has closed", () => served.closes.length > 0);
       expect(served.messages).toEqual(texts.slice(0, 501));
     });
+  });
+
+  test("after onMessage has rejected, it gets none of the messages that wait for a later turn", async () => {
+    const handled: unknown[] = [];
+    const cluster = new FakeCluster();
+    // Each message takes a second.
+    cluster.clock = { ...systemClock, now: () => systemClock.now() + handled.length * 1_000 };
+    const listener = await serve(cluster, {
+      port: 0,
+      onMessage(_id, text) {
+        handled.push(text);
+        return text === "500" ? Promise.reject(new Error("rejected on purpose")) : undefined;
+      },
+    });
+    ends.push(() => listener.close());
+    const client = await connect(listener);
+    client.sendRaw(burst);
+    await until("the client is closed", () => client.closeFrame() !== undefined);
+    expect(handled).toEqual(texts.slice(0, 501));
   });
 
   test("before a node shuts down, it handles the messages that its clients have sent", async () => {
@@ -330,6 +360,28 @@ describe("limits", () => {
     release();
     await stopped;
     expect(handled).toEqual(["one", "two", "stopped"]);
+  });
+
+  test("a shutdown waits for the messages of a client that has left while they wait for a later turn", async () => {
+    const handled: unknown[] = [];
+    const clock = new SimClock();
+    // Each message takes 2 ms.
+    const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
+    const { cluster, listener } = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
+      onMessage: (_id, text) => void handled.push(text),
+    });
+    ends.push(() => listener.close());
+    const client = await connect(listener, undefined, "/ws?id=alice");
+    client.sendRaw(Uint8Array.from([...burst, 0x88, 0x80, 0, 0, 0, 0]));
+    await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
+    expect(await cluster.routeText("alice", "an answer")).toBe(false);
+    let handledAtEnd: unknown[] | undefined;
+    void cluster.shutdown().then(() => handledAtEnd = [...handled]);
+    await until("the node has stopped, and the client is gone", async () => {
+      await clock.advance(50);
+      return handledAtEnd !== undefined && handled.length === texts.length;
+    });
+    expect(handledAtEnd).toEqual(texts);
   });
 
   test("a shutdown waits until a client without the SDK has read its last messages", async () => {

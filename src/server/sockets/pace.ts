@@ -19,6 +19,15 @@ const LATE_MS = 50;
 const SHARE_MIN = 0.01;
 /** How many messages the server handles between two checks of whether the turn has become too long. */
 export const STEP_MESSAGES = 64;
+/**
+ * How many messages the server handles before it lets microtasks run. Until then, the clock does not show the work
+ * of asynchronous handlers. Deno reads all sockets that have data before it runs any microtask.
+ */
+const UNTIMED_MESSAGES_MAX = 1_024;
+/** How long the server may handle waiting messages before it pauses, in ms. */
+const SLICE_MS = 100;
+/** The pause between two time slices, in ms. With 0, Deno would not read its sockets: see `serverClock`. */
+const PAUSE_MS = 2;
 /** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
 const BACKLOG_BYTES_MAX = 134_217_728;
 
@@ -37,10 +46,16 @@ export class Pace {
   #lateAt = 0;
   #isBusy = false;
   #messages = 0;
+  /** About how many messages have arrived since microtasks last ran. */
+  #untimedMessages = 0;
   /** Whether the current turn of the event loop was found to be too long. */
   #isTurnOver = false;
   /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
   readonly #steps = new Deque<() => void>();
+  /** The number of pending timers of `#stepAfter()`. */
+  #stepTimers = 0;
+  /** The end of the current time slice. A slice starts with its first step, so other work cannot use it up before. */
+  #sliceEndsAt: number | undefined;
 
   constructor(clock: Clock, limits: ResolvedLimits) {
     this.#clock = clock;
@@ -82,7 +97,10 @@ export class Pace {
     if (++this.#messages === STEP_MESSAGES) {
       this.#messages = 0;
       this.busy();
+      if (this.#untimedMessages === 0) queueMicrotask(() => this.#untimedMessages = 0);
+      this.#untimedMessages += STEP_MESSAGES;
       this.#isTurnOver = this.#clock.now() > this.#lateAt;
+      this.#isTurnOver ||= this.#untimedMessages >= UNTIMED_MESSAGES_MAX;
     }
     return this.#isTurnOver;
   }
@@ -91,6 +109,7 @@ export class Pace {
   later(step: () => void): void {
     this.#steps.pushBack(step);
     this.busy();
+    this.#stepAfter(0);
   }
 
   stop(): void {
@@ -108,14 +127,24 @@ export class Pace {
       this.#test = undefined;
       if (this.#isBusy || this.#share < 1) this.#testLater();
       this.#isBusy = false;
-      this.#runSteps();
     });
   }
 
-  #runSteps(): void {
-    while (this.#steps.size > 0 && this.#clock.now() <= this.#lateAt) this.#steps.popFront()?.();
-    this.#isTurnOver = this.#steps.size > 0;
-    if (this.#isTurnOver) this.busy();
+  /**
+   * Runs the next step, unless the time slice has ended by then. Each step has its own timer, so that the microtasks
+   * of asynchronous handlers run before the next check of the time.
+   */
+  #stepAfter(delayMs: number): void {
+    this.#stepTimers++;
+    this.#clock.timer(delayMs, () => {
+      const now = this.#clock.now();
+      this.#sliceEndsAt ??= now + SLICE_MS;
+      if (now <= this.#sliceEndsAt) this.#steps.popFront()?.();
+      this.#isTurnOver = this.#steps.size > 0;
+      if (--this.#stepTimers > 0) return;
+      this.#sliceEndsAt = undefined;
+      for (let left = this.#steps.size; left > 0; left--) this.#stepAfter(PAUSE_MS);
+    });
   }
 }
 
