@@ -362,11 +362,15 @@ export class Channels {
     this.#closeJobs.run(this.#closeJob(outbox, unregister));
   }
 
-  /** Calls `close`, and counts the subscriptions of `outbox` as its cost. */
+  /**
+   * Calls `close`. The cost is the number of subscriptions of `outbox` that the call has ended. A replaced
+   * connection has two jobs. If both counted its subscriptions, clients could join faster than they leave.
+   */
   *#closeJob(outbox: Outbox | undefined, close: () => void): Job {
-    const leaves = outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
+    const count = (): number => outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
+    const before = count();
     close();
-    yield leaves;
+    yield before - count();
   }
 
   /**

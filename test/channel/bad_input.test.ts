@@ -529,6 +529,42 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a node removes replaced connections from their channels as fast as it admits new ones", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    const channels = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [index, {}]));
+    const connectTen = () =>
+      Array.from({ length: 10 }, (_, index) =>
+        opener(
+          cluster,
+          {},
+          {
+            admitted: true,
+            connectionId: `${index}`,
+            ownId: true,
+            identity: { channels },
+            expiresAt: Infinity,
+          },
+          {
+            url: "ws://a/ws",
+            headers: new Headers(),
+            isSdk: false,
+            remote: undefined,
+            messageBytesMax: 100,
+            closeCount: 0,
+          },
+        )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} }));
+    const replaced = connectTen();
+    await sim.clock.runUntil(() => cluster.ready);
+    connectTen();
+    await sim.clock.advance(1);
+    // These sockets have no channels left, so closing them must not use up the turn.
+    for (const client of replaced) client.close(4409, "");
+    connectTen();
+    expect(await cluster.serving.channels.list({ limit: 1 })).toEqual([{ name: "0", members: 10 }]);
+    await sim.settle(cluster.shutdown({ force: true }));
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -516,7 +516,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
-    guard: "yield leaves;",
+    guard: "yield before - count();",
     instead: "yield 0;",
     testFile: "test/channel/bad_input.test.ts",
     testName:
