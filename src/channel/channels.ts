@@ -418,6 +418,8 @@ export class Channels {
     const presence = wantsPresence ? this.#presenceOf(name) : undefined;
     this.#audiences.join(channelAudience(name), connection, info);
     if (presence !== undefined) this.#feeds.add(name, presence, connection.outbox);
+    // If connections could join faster than closed ones leave, the closed ones would fill the node's memory.
+    this.#closeJobs.extend(1);
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {

@@ -14,6 +14,8 @@ export class PacedJobs {
   readonly #jobs = new Deque<Job>();
   /** The cost of the steps in the current turn. */
   #spent = 0;
+  /** How much `extend()` has added to the budget of the next turn. */
+  #extra = 0;
 
   constructor(clock: Pick<Clock, "timer">, turnBudget: number) {
     this.#clock = clock;
@@ -26,8 +28,13 @@ export class PacedJobs {
     this.#work();
   }
 
-  #work(): void {
-    while (this.#spent < this.#turnBudget) {
+  /** If jobs are waiting, adds `cost` to the budget of the next turn. */
+  extend(cost: number): void {
+    if (this.#jobs.size > 0) this.#extra += cost;
+  }
+
+  #work(budget = this.#turnBudget): void {
+    while (this.#spent < budget) {
       const job = this.#jobs.popFront();
       if (job === undefined) return;
       const { done, value: cost } = job.next();
@@ -39,7 +46,8 @@ export class PacedJobs {
   }
 
   #beginTurn(): void {
-    this.#spent = 0;
-    this.#work();
+    const budget = this.#turnBudget + this.#extra;
+    this.#spent = this.#extra = 0;
+    this.#work(budget);
   }
 }

@@ -565,6 +565,27 @@ describe("a client", () => {
     await sim.settle(cluster.shutdown({ force: true }));
   });
 
+  test("closed connections leave their channels at least as fast as the application adds new ones", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const { cluster } = node;
+    const rooms = Array.from({ length: 1_000 }, (_, index) => cluster.channel(`${index}`));
+    const join = async (ids: readonly string[]): Promise<void> => {
+      for (const id of ids) node.connect(id);
+      await Promise.all(ids.flatMap((id) => rooms.map((room) => room.add(id))));
+    };
+    const closed = Array.from({ length: 22 }, (_, index) => `closed-${index}`);
+    await sim.settle(join(closed));
+    for (const id of closed) cluster.serving.channels.paceClose(id, () => cluster.unregisterConnection(id));
+    let inNextTurn = 0;
+    node.clock.timer(0, () => inNextTurn = cluster.view().connections.local);
+    // Each turn ends 10,000 subscriptions, and one more for each that was added in the meantime.
+    await join(["ann", "bob"]);
+    await sim.clock.advance(1);
+    expect(inNextTurn).toBe(2);
+    await sim.stop();
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -523,6 +523,14 @@ const PROTECTIONS: readonly Guard[] = [
       "if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns",
   },
   {
+    harm: "clients that connect and disconnect in a loop fill a node's memory with their old subscriptions",
+    file: "src/channel/channels.ts",
+    guard: "this.#closeJobs.extend(1);",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "closed connections leave their channels at least as fast as the application adds new ones",
+  },
+  {
     harm: "clients with many channels block a node by replacing their connections at the same time",
     file: "src/cluster/manager.ts",
     guard: "this.#channels.replaced(connection);",
