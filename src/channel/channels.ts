@@ -115,7 +115,11 @@ export class Channels {
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
-    this.#feeds = new Feeds(clock, (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed));
+    this.#feeds = new Feeds(
+      clock,
+      (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed),
+      memory.bytesMax / 4,
+    );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);

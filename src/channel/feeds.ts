@@ -28,7 +28,8 @@ const EVENT_OVERHEAD_BYTES = 256;
 interface Position {
   /** The total size of all earlier events, in bytes. */
   readonly offset: number;
-  event?: { readonly frame: Bytes; readonly next: Position };
+  /** `nodeOffset` is like `offset`, but counts the events of all channels. */
+  event?: { readonly frame: Bytes; readonly next: Position; readonly nodeOffset: number };
 }
 
 /**
@@ -66,10 +67,17 @@ export class Feeds {
   readonly #send: Send;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
+  /** The clients that have skipped events, and have not been sent a `missed` frame yet. */
+  readonly #skipped = new WeakSet<Outbox>();
+  readonly #nodeLagBytesMax: number;
+  /** The total size of all events so far, in bytes. */
+  #nodeOffset = 0;
 
-  constructor(clock: Clock, send: Send) {
+  /** `nodeLagBytesMax` is like `LAG_BYTES_MAX`, but counts the events of all channels. It is never lower. */
+  constructor(clock: Clock, send: Send, nodeLagBytesMax: number) {
     this.#jobs = new PacedJobs(clock, TURN_FRAMES);
     this.#send = send;
+    this.#nodeLagBytesMax = Math.max(nodeLagBytesMax, LAG_BYTES_MAX);
   }
 
   /** Starts sending a channel's future events to a client. Idempotent. */
@@ -118,11 +126,15 @@ export class Feeds {
   }
 
   #append(feed: Feed, frame: Bytes): void {
-    const { offset } = feed.end;
-    const next = { offset: offset + frame.byteLength + EVENT_OVERHEAD_BYTES };
-    feed.end.event = { frame, next };
+    const bytes = frame.byteLength + EVENT_OVERHEAD_BYTES;
+    const next = { offset: feed.end.offset + bytes };
+    feed.end.event = { frame, next, nodeOffset: this.#nodeOffset };
     feed.end = next;
-    if (next.offset % LAG_BYTES_MAX < offset % LAG_BYTES_MAX) skipAhead(feed);
+    this.#nodeOffset += bytes;
+    if (next.offset % LAG_BYTES_MAX < bytes) this.#skipAhead(feed);
+    if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) {
+      for (const each of this.#feeds.values()) this.#skipAhead(each);
+    }
     if (feed.upToDate.size === 0) return;
     for (const watcher of feed.upToDate) feed.behind.add(watcher);
     feed.upToDate.clear();
@@ -150,6 +162,7 @@ export class Feeds {
 
   /** Sends a watcher its pending events, and returns their number. */
   #catchUp(watcher: Watcher): number {
+    if (this.#skipped.delete(watcher.outbox)) this.#send(watcher.outbox, encodeMissed(), false);
     let frames = 0;
     for (; watcher.position.event !== undefined; frames++) {
       const { frame, next } = watcher.position.event;
@@ -160,12 +173,15 @@ export class Feeds {
     }
     return frames;
   }
-}
 
-/** Replaces the pending events of each watcher that is too far behind with one `missed` frame. */
-function skipAhead({ watchers, end }: Feed): void {
-  const missed = { offset: end.offset, event: { frame: encodeMissed(), next: end } };
-  for (const watcher of watchers.values()) {
-    if (end.offset - watcher.position.offset > LAG_BYTES_MAX) watcher.position = missed;
+  /** Drops the pending events of each watcher that is too far behind. */
+  #skipAhead({ behind, end }: Feed): void {
+    for (const watcher of behind) {
+      const { offset, event } = watcher.position;
+      const nodeLag = this.#nodeOffset - (event?.nodeOffset ?? Infinity);
+      if (end.offset - offset <= LAG_BYTES_MAX && nodeLag <= this.#nodeLagBytesMax) continue;
+      watcher.position = end;
+      this.#skipped.add(watcher.outbox);
+    }
   }
 }

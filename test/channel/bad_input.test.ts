@@ -707,7 +707,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   const feeds = new Feeds(clock, (_outbox, bytes) => {
     const frame = decodeToClient(bytes);
     received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
-  });
+  }, Infinity);
   let emit: (event: "join", member: Member) => void = () => {};
   const watch = (listener: typeof emit) => {
     emit = listener;
@@ -729,11 +729,33 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   expect(received).toEqual(["missed", ...many.slice(many.length - received.length + 1)]);
 });
 
+test("the waiting presence events of all channels share one limit, and a watcher of many gets one `missed` frame", async () => {
+  const clock = new SimClock();
+  const received: string[] = [];
+  const feeds = new Feeds(clock, (_outbox, bytes) => void received.push(decodeToClient(bytes).kind), 0);
+  const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
+  const listeners: ((event: "join", member: Member) => void)[] = [];
+  const watch = (listener: (typeof listeners)[number]) => {
+    listeners.push(listener);
+    return () => {};
+  };
+  for (let room = 0; room < 10; room++) feeds.add(`${room}`, { members: () => [], watch }, outbox);
+  const member = { connectionId: "x", userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 };
+  for (let count = 0; count < 2_000; count++) for (const emit of listeners) emit("join", member);
+  await clock.advance(1);
+  expect(received.length).toBeLessThan(13_000);
+  expect(received.lastIndexOf("missed")).toBe(0);
+});
+
 test("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
   const clock = new SimClock();
   const frames = { busy: 0, quiet: 0 };
   const quietOutboxes = new Set<Outbox>();
-  const feeds = new Feeds(clock, (outbox) => void frames[quietOutboxes.has(outbox) ? "quiet" : "busy"]++);
+  const feeds = new Feeds(
+    clock,
+    (outbox) => void frames[quietOutboxes.has(outbox) ? "quiet" : "busy"]++,
+    Infinity,
+  );
   /** Adds 1,000 watchers to a channel. Returns a function that emits a `join` there. */
   const watched = (name: string): () => void => {
     let emit: (event: "join", member: Member) => void = () => {};

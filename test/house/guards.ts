@@ -471,10 +471,18 @@ const PROTECTIONS: readonly Guard[] = [
       "a node spreads a burst of publications in a large channel over several turns, in order (publisher on a)",
   },
   {
+    harm: "clients that keep joining and leaving many channels fill a node's memory with waiting events",
+    file: "src/channel/feeds.ts",
+    guard: "this.#nodeOffset += bytes;",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "the waiting presence events of all channels share one limit",
+  },
+  {
     harm: "clients that keep joining and leaving a large channel fill a node's memory with waiting events",
     file: "src/channel/feeds.ts",
-    guard: "watcher.position = missed;",
-    instead: "continue;",
+    guard: "watcher.position = end;",
+    instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
