@@ -231,17 +231,15 @@ export class Audiences {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
     if (isChannel(audience)) this.#channelSubscriptions--;
-    if (this.#hasPresence(audience) && !this.#isSubscribed(audience, subscription.connectionId)) {
+    // A newer connection with the same id may have joined already, and the two share one entry in the member table.
+    if (this.#hasPresence(audience) && !this.includes(audience, subscription.connectionId)) {
       this.#presence.remove(audience.slice(1), subscription, isFinal);
     }
     return true;
   }
 
-  /**
-   * Whether the current owner of `connectionId` on this node belongs to the audience. It may have joined before
-   * the connection that it replaced has left, and the two share one entry in the member table.
-   */
-  #isSubscribed(audience: string, connectionId: string): boolean {
+  /** Whether the current owner of `connectionId` on this node belongs to the audience. */
+  includes(audience: string, connectionId: string): boolean {
     const outbox = this.#directory.localConnection(connectionId)?.outbox;
     return outbox !== undefined && this.#subscriptions.get(audience, outbox) !== undefined;
   }

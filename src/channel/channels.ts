@@ -386,6 +386,11 @@ export class Channels {
     await this.#audiences.confirmed(channelAudience(name));
   }
 
+  /** Whether a connection of this node is subscribed to channel `name`. */
+  isSubscribed(connectionId: string, name: string): boolean {
+    return this.#audiences.includes(channelAudience(name), connectionId);
+  }
+
   /** Ends a subscription. Returns false if there was none. */
   unsubscribe(connectionId: string, sink: ConnectionSink, name: string): boolean {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;

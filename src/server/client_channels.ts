@@ -202,7 +202,8 @@ export class ClientChannels {
    * node refuses with the same code as an overloaded one: see `#counted()`.
    */
   #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
-    const isExtra = this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel);
+    const isExtra = this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
+      !this.#serving.channels.isSubscribed(this.#connectionId, channel);
     if (isExtra && this.#serving.channels.isFull) {
       const why = "the node has too many subscriptions (nodeSubscriptionsMax)";
       this.#serving.countRejection("too-many");

@@ -88,6 +88,7 @@ export interface Serving {
     | "requestLoad"
     | "rightsBudget"
     | "isFull"
+    | "isSubscribed"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

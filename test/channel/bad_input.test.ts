@@ -157,7 +157,8 @@ describe("a client", () => {
     }
     // A repeated subscription takes no more memory, and the application is not limited.
     expect(await eve(0)).toBe("resolved");
-    await sim.settle(node.cluster.channel("added").add("alice"));
+    await sim.settle(node.cluster.channel("99").add("alice"));
+    expect(await alice(99)).toBe("resolved");
     node.cluster.unregisterConnection("eve");
     expect(await alice(16)).toBe("resolved");
     await sim.stop();

@@ -138,6 +138,7 @@ export class FakeCluster implements ServedCluster {
         requestLoad: new RequestLoad(1_000, Infinity),
         rightsBudget: new ByteBudget(Infinity),
         isFull: false,
+        isSubscribed: () => false,
       },
       countRejection: (kind) => void this.rejected[kind]++,
       listening: (port) => void (this.port = port),
