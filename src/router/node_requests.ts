@@ -241,7 +241,8 @@ export class NodeRequests implements LinkService {
     const topic = isRequest ? reader.text(TOPIC_BYTES_MAX) : "";
     const payload = frame.subarray(frame.byteLength - reader.rest().byteLength);
     const isText = form === FORM.text || form === FORM.replyText;
-    const data = isText ? asText(payload, "the text of a request") : payload;
+    // Copies the bytes, because other frames share their buffer, and the application may transfer it to a worker.
+    const data = isText ? asText(payload, "the text of a request") : new Uint8Array(payload);
     if (!isRequest) return this.#replies.answered(session, number, data);
     if (!this.#handlers.has(topic)) return this.#refuse(session, number, topic);
     if (this.#stopped) return this.#reply(session, number, stopping(this.#context.links.nodeId));

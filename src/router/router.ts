@@ -140,7 +140,8 @@ export class ClusterRouter implements LinkService {
     await new Promise<void>((resolve) => this.#send(delivery, options.signal, resolve));
     const { reply } = delivery;
     if (reply instanceof FlotillaError) throw reply;
-    if (reply !== undefined) return reply;
+    // Copies the bytes, because they may share the buffer of a packet with other replies.
+    if (reply !== undefined) return typeof reply === "string" ? reply : new Uint8Array(reply);
     const outcome = call.outcome === undefined || arrived(call.outcome) ? "node-lost" : call.outcome;
     const why = NO_REPLY[outcome];
     throw new FlotillaError(outcome, `cannot get a reply from connection ${shown(connectionId)}: ${why}`);

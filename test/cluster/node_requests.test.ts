@@ -99,6 +99,20 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
+  test("the buffer of a request or a reply may be transferred to a worker without harming other requests", async () => {
+    const { sim, a, b } = await three();
+    const transferred = (data: string | Uint8Array<ArrayBuffer>): Uint8Array =>
+      new Uint8Array((data as Uint8Array<ArrayBuffer>).buffer.transfer());
+    b.cluster.onNodeRequest("echo", transferred);
+    b.connectSdk("bob");
+    const sent = [new Uint8Array([1]), new Uint8Array([2])];
+    const ofNode = sent.map((bytes) => a.cluster.requestNode("b", "echo", bytes).then(transferred));
+    expect(await sim.settle(Promise.all(ofNode))).toEqual(sent);
+    const ofClient = sent.map((bytes) => a.cluster.request("bob", bytes).then(transferred));
+    expect(await sim.settle(Promise.all(ofClient))).toEqual(sent);
+    await sim.stop();
+  });
+
   test("a synchronous handler may reuse one array for all its replies", async () => {
     const { sim, a, b } = await three();
     const reused = new Uint8Array(1);
