@@ -476,7 +476,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#nodeOffset += bytes;",
     instead: "",
     testFile: "test/channel/bad_input.test.ts",
-    testName: "the waiting presence events of all channels share one limit",
+    testName:
+      "the waiting presence events of all channels share one limit, and a watcher of many gets one `missed` frame",
   },
   {
     harm: "clients that keep joining and leaving a large channel fill a node's memory with waiting events",
