@@ -115,7 +115,11 @@ export class Channels {
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
-    this.#feeds = new Feeds(clock, (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed));
+    this.#feeds = new Feeds(
+      clock,
+      (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed),
+      memory.bytesMax / 4,
+    );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
@@ -362,11 +366,15 @@ export class Channels {
     this.#closeJobs.run(this.#closeJob(outbox, unregister));
   }
 
-  /** Calls `close`, and counts the subscriptions of `outbox` as its cost. */
+  /**
+   * Calls `close`. The cost is the number of subscriptions of `outbox` that the call has ended. A replaced
+   * connection has two jobs. If both counted its subscriptions, clients could join faster than they leave.
+   */
   *#closeJob(outbox: Outbox | undefined, close: () => void): Job {
-    const leaves = outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
+    const count = (): number => outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
+    const before = count();
     close();
-    yield leaves;
+    yield before - count();
   }
 
   /**
@@ -376,6 +384,11 @@ export class Channels {
   async #confirmed(name: string): Promise<void> {
     if (this.#context.directory.joining) await this.#context.joined();
     await this.#audiences.confirmed(channelAudience(name));
+  }
+
+  /** Whether a connection of this node is subscribed to channel `name`. */
+  isSubscribed(connectionId: string, name: string): boolean {
+    return this.#audiences.includes(channelAudience(name), connectionId);
   }
 
   /** Ends a subscription. Returns false if there was none. */
@@ -414,6 +427,8 @@ export class Channels {
     const presence = wantsPresence ? this.#presenceOf(name) : undefined;
     this.#audiences.join(channelAudience(name), connection, info);
     if (presence !== undefined) this.#feeds.add(name, presence, connection.outbox);
+    // If connections could join faster than closed ones leave, the closed ones would fill the node's memory.
+    this.#closeJobs.extend(1);
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {

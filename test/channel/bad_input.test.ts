@@ -157,7 +157,8 @@ describe("a client", () => {
     }
     // A repeated subscription takes no more memory, and the application is not limited.
     expect(await eve(0)).toBe("resolved");
-    await sim.settle(node.cluster.channel("added").add("alice"));
+    await sim.settle(node.cluster.channel("99").add("alice"));
+    expect(await alice(99)).toBe("resolved");
     node.cluster.unregisterConnection("eve");
     expect(await alice(16)).toBe("resolved");
     await sim.stop();
@@ -529,6 +530,63 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a node removes replaced connections from their channels as fast as it admits new ones", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    const channels = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [index, {}]));
+    const connectTen = () =>
+      Array.from({ length: 10 }, (_, index) =>
+        opener(
+          cluster,
+          {},
+          {
+            admitted: true,
+            connectionId: `${index}`,
+            ownId: true,
+            identity: { channels },
+            expiresAt: Infinity,
+          },
+          {
+            url: "ws://a/ws",
+            headers: new Headers(),
+            isSdk: false,
+            remote: undefined,
+            messageBytesMax: 100,
+            closeCount: 0,
+          },
+        )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} }));
+    const replaced = connectTen();
+    await sim.clock.runUntil(() => cluster.ready);
+    connectTen();
+    await sim.clock.advance(1);
+    // These sockets have no channels left, so closing them must not use up the turn.
+    for (const client of replaced) client.close(4409, "");
+    connectTen();
+    expect(await cluster.serving.channels.list({ limit: 1 })).toEqual([{ name: "0", members: 10 }]);
+    await sim.settle(cluster.shutdown({ force: true }));
+  });
+
+  test("closed connections leave their channels at least as fast as the application adds new ones", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const { cluster } = node;
+    const rooms = Array.from({ length: 1_000 }, (_, index) => cluster.channel(`${index}`));
+    const join = async (ids: readonly string[]): Promise<void> => {
+      for (const id of ids) node.connect(id);
+      await Promise.all(ids.flatMap((id) => rooms.map((room) => room.add(id))));
+    };
+    const closed = Array.from({ length: 22 }, (_, index) => `closed-${index}`);
+    await sim.settle(join(closed));
+    for (const id of closed) cluster.serving.channels.paceClose(id, () => cluster.unregisterConnection(id));
+    let inNextTurn = 0;
+    node.clock.timer(0, () => inNextTurn = cluster.view().connections.local);
+    // Each turn ends 10,000 subscriptions, and one more for each that was added in the meantime.
+    await join(["ann", "bob"]);
+    await sim.clock.advance(1);
+    expect(inNextTurn).toBe(2);
+    await sim.stop();
+  });
+
   test("a subscriber that never reads is closed, and the other subscribers get everything", async () => {
     const sim = new SimCluster(4);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
@@ -650,7 +708,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   const feeds = new Feeds(clock, (_outbox, bytes) => {
     const frame = decodeToClient(bytes);
     received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
-  });
+  }, Infinity);
   let emit: (event: "join", member: Member) => void = () => {};
   const watch = (listener: typeof emit) => {
     emit = listener;
@@ -672,11 +730,33 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   expect(received).toEqual(["missed", ...many.slice(many.length - received.length + 1)]);
 });
 
+test("the waiting presence events of all channels share one limit, and a watcher of many gets one `missed` frame", async () => {
+  const clock = new SimClock();
+  const received: string[] = [];
+  const feeds = new Feeds(clock, (_outbox, bytes) => void received.push(decodeToClient(bytes).kind), 0);
+  const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
+  const listeners: ((event: "join", member: Member) => void)[] = [];
+  const watch = (listener: (typeof listeners)[number]) => {
+    listeners.push(listener);
+    return () => {};
+  };
+  for (let room = 0; room < 10; room++) feeds.add(`${room}`, { members: () => [], watch }, outbox);
+  const member = { connectionId: "x", userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 };
+  for (let count = 0; count < 2_000; count++) for (const emit of listeners) emit("join", member);
+  await clock.advance(1);
+  expect(received.length).toBeLessThan(13_000);
+  expect(received.lastIndexOf("missed")).toBe(0);
+});
+
 test("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
   const clock = new SimClock();
   const frames = { busy: 0, quiet: 0 };
   const quietOutboxes = new Set<Outbox>();
-  const feeds = new Feeds(clock, (outbox) => void frames[quietOutboxes.has(outbox) ? "quiet" : "busy"]++);
+  const feeds = new Feeds(
+    clock,
+    (outbox) => void frames[quietOutboxes.has(outbox) ? "quiet" : "busy"]++,
+    Infinity,
+  );
   /** Adds 1,000 watchers to a channel. Returns a function that emits a `join` there. */
   const watched = (name: string): () => void => {
     let emit: (event: "join", member: Member) => void = () => {};

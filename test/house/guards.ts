@@ -471,10 +471,19 @@ const PROTECTIONS: readonly Guard[] = [
       "a node spreads a burst of publications in a large channel over several turns, in order (publisher on a)",
   },
   {
+    harm: "clients that keep joining and leaving many channels fill a node's memory with waiting events",
+    file: "src/channel/feeds.ts",
+    guard: "this.#nodeOffset += bytes;",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "the waiting presence events of all channels share one limit, and a watcher of many gets one `missed` frame",
+  },
+  {
     harm: "clients that keep joining and leaving a large channel fill a node's memory with waiting events",
     file: "src/channel/feeds.ts",
-    guard: "watcher.position = missed;",
-    instead: "continue;",
+    guard: "watcher.position = end;",
+    instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
@@ -524,11 +533,19 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
-    guard: "yield leaves;",
+    guard: "yield before - count();",
     instead: "yield 0;",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "if clients with 1,000 channels each disconnect at once, a node unregisters them over several turns",
+  },
+  {
+    harm: "clients that connect and disconnect in a loop fill a node's memory with their old subscriptions",
+    file: "src/channel/channels.ts",
+    guard: "this.#closeJobs.extend(1);",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "closed connections leave their channels at least as fast as the application adds new ones",
   },
   {
     harm: "clients with many channels block a node by replacing their connections at the same time",
