@@ -156,7 +156,8 @@ describe.each([...ADAPTERS])("sockets with %s", (adapter) => {
     const { client, served } = await pinging.raw("/plain");
     client.pause();
     served.onDrain = () => client.pause();
-    served.socket.send(new Uint8Array(32_000_000));
+    // The message must outlast the kernel's buffers, which Linux may grow to 36 MiB while the client reads.
+    served.socket.send(new Uint8Array(100_000_000));
     for (let round = 0; round < 3; round++) {
       const drains = served.drains;
       client.resume();
