@@ -15,11 +15,11 @@ import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
-import { opener } from "../../src/server/clients.ts";
 import { RawClient } from "../server/raw_client.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { FakeSink } from "../support/fake_sink.ts";
+import { openClient } from "../support/open_client.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
@@ -296,19 +296,10 @@ describe("a client", () => {
       Promise.all(rooms.flatMap((room) => ids.map((id) => node.cluster.channel(room).add(id, { info })))),
     );
     const sink = new FakeSink(node.clock, 10_000);
-    const alice = opener(
-      node.cluster,
-      {},
-      { admitted: true, connectionId: "alice", ownId: false, identity: {}, expiresAt: Infinity },
-      {
-        url: "ws://a/ws",
-        headers: new Headers(),
-        isSdk: true,
-        remote: undefined,
-        messageBytesMax: 100,
-        closeCount: 0,
-      },
-    )(Object.assign(sink, { terminate() {} }));
+    const alice = openClient(node.cluster, "alice", {
+      isSdk: true,
+      socket: Object.assign(sink, { terminate() {} }),
+    });
     sink.onDrain = () => alice.drain?.();
     rooms.forEach((room, number) =>
       alice.message(encodeRequest({ ...request(TOPIC.members, room), number }))
@@ -480,26 +471,10 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const { cluster } = await sim.node("a");
     const channels = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [index, {}]));
-    const clients = Array.from({ length: 12 }, (_, index) =>
-      opener(
-        cluster,
-        {},
-        {
-          admitted: true,
-          connectionId: `${index}`,
-          ownId: false,
-          identity: { channels },
-          expiresAt: Infinity,
-        },
-        {
-          url: "ws://a/ws",
-          headers: new Headers(),
-          isSdk: false,
-          remote: undefined,
-          messageBytesMax: 100,
-          closeCount: 0,
-        },
-      )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} }));
+    const clients = Array.from(
+      { length: 12 },
+      (_, index) => openClient(cluster, `${index}`, { isSdk: false, identity: { channels } }),
+    );
     expect((await sim.settle(cluster.channel("999").members())).length).toBe(12);
     for (const client of clients) client.close(1000, "");
     expect(cluster.view().connections.local).toBe(2);
@@ -523,7 +498,7 @@ describe("a client", () => {
     for (const id of ids) node.connect(id);
     expect(await listed(room.members())).toEqual(["client-10", "client-11"]);
     expect(await listed(node.cluster.user("ann").connections())).toEqual([]);
-    // The old connection must not take the membership of the new one with it.
+    // When the old connection leaves the room, the new connection with the same id must remain a member.
     await room.add("client-11");
     await sim.clock.advance(1);
     expect(await listed(room.members())).toEqual(["client-11"]);
@@ -535,26 +510,10 @@ describe("a client", () => {
     const { cluster } = await sim.node("a");
     const channels = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [index, {}]));
     const connectTen = () =>
-      Array.from({ length: 10 }, (_, index) =>
-        opener(
-          cluster,
-          {},
-          {
-            admitted: true,
-            connectionId: `${index}`,
-            ownId: true,
-            identity: { channels },
-            expiresAt: Infinity,
-          },
-          {
-            url: "ws://a/ws",
-            headers: new Headers(),
-            isSdk: false,
-            remote: undefined,
-            messageBytesMax: 100,
-            closeCount: 0,
-          },
-        )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} }));
+      Array.from(
+        { length: 10 },
+        (_, index) => openClient(cluster, `${index}`, { isSdk: false, ownId: true, identity: { channels } }),
+      );
     const replaced = connectTen();
     await sim.clock.runUntil(() => cluster.ready);
     connectTen();

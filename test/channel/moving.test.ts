@@ -7,6 +7,7 @@ import { seededRandom } from "../../src/lib/random.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import { opener } from "../../src/server/clients.ts";
 import { MemoryHub } from "../../transports/memory.ts";
+import { openClient } from "../support/open_client.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
@@ -118,19 +119,7 @@ test("a restarted node does not publish a message again if the client's retry is
   cluster.channel("news").on("message", (data) => void heard.push(data));
   // Each connection gets an empty reply cache, as after a restart of the node.
   const open = (): SocketEvents =>
-    opener(
-      cluster,
-      { authorize: () => true },
-      { admitted: true, connectionId: "ann", ownId: false, identity: {}, expiresAt: Infinity },
-      {
-        url: "ws://a/ws",
-        headers: new Headers(),
-        isSdk: true,
-        remote: undefined,
-        messageBytesMax: 100,
-        closeCount: 0,
-      },
-    )({ bufferedBytes: 0, send: () => true, close() {}, terminate() {} });
+    openClient(cluster, "ann", { isSdk: true, handlers: { authorize: () => true } });
   const data = encodePublish("news", "hi");
   const request = { number: 1, sender: new Uint8Array(12), topic: TOPIC.publish, data };
   open().message(encodeRequest({ ...request, ageMs: 0 }));

@@ -1,0 +1,32 @@
+import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
+import { type ClientHandlers, opener } from "../../src/server/clients.ts";
+import type { Identity, ServedCluster } from "../../src/server/serving.ts";
+
+interface ClientOptions {
+  readonly isSdk: boolean;
+  readonly ownId?: boolean;
+  readonly identity?: Identity;
+  readonly handlers?: ClientHandlers;
+  /** Default: a socket that discards all messages. */
+  readonly socket?: Socket;
+}
+
+/** Connects a client to `cluster` without a network or a handshake. Returns the events of its socket. */
+export function openClient(
+  cluster: ServedCluster,
+  connectionId: string,
+  options: ClientOptions,
+): SocketEvents {
+  const { isSdk, ownId = false, identity = {}, handlers = {} } = options;
+  const socket = options.socket ?? { bufferedBytes: 0, send: () => true, close() {}, terminate() {} };
+  const admission = { admitted: true, connectionId, ownId, identity, expiresAt: Infinity } as const;
+  const arrival = {
+    url: "ws://a/ws",
+    headers: new Headers(),
+    isSdk,
+    remote: undefined,
+    messageBytesMax: 100,
+    closeCount: 0,
+  };
+  return opener(cluster, handlers, admission, arrival)(socket);
+}
