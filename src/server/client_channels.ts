@@ -202,9 +202,7 @@ export class ClientChannels {
    * node refuses with the same code as an overloaded one: see `#counted()`.
    */
   #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
-    const isExtra = this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
-      !this.#serving.channels.isSubscribed(this.#connectionId, channel);
-    if (isExtra && this.#serving.channels.isFull) {
+    if (this.#serving.channels.isFull && this.#isExtra(channel)) {
       const why = "the node has too many subscriptions (nodeSubscriptionsMax)";
       this.#serving.countRejection("too-many");
       this.#serving.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
@@ -213,6 +211,12 @@ export class ClientChannels {
     }
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(length, () => this.subscribe(channel, presence), () => this.#unsubscribe(channel));
+  }
+
+  /** Whether subscribing to `channel` would add a subscription beyond the client's `OWN_CHANNELS`. */
+  #isExtra(channel: string): boolean {
+    return this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
+      !this.#serving.channels.isSubscribed(this.#connectionId, channel);
   }
 
   async #publish(request: string | Bytes): Promise<string> {

@@ -601,8 +601,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "many connections fill a node's memory with subscriptions",
     file: "src/server/client_channels.ts",
-    guard: "if (isExtra && this.#serving.channels.isFull) {",
-    instead: 'if (isExtra && channel === "") {',
+    guard: "if (this.#serving.channels.isFull && this.#isExtra(channel)) {",
+    instead: 'if (this.#isExtra(channel) && channel === "") {',
     testFile: "test/channel/bad_input.test.ts",
     testName: "a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels",
   },
