@@ -50,7 +50,7 @@ const TURN_SUBSCRIPTIONS = 100;
  * split across turns.
  */
 const TURN_LEAVES = 10_000;
-/** For how many subscriptions `paceOpen()` admits connections per turn of the event loop. */
+/** `paceOpen()` admits connections until they have this many subscriptions in total, in each turn. */
 const TURN_JOINS = 10_000;
 
 export interface ChannelsContext {

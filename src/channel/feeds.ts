@@ -38,9 +38,9 @@ interface Position {
  */
 interface Feed {
   readonly watchers: Map<ConnectionSink, Watcher>;
-  /** The watchers that have been sent all events. */
+  /** The watchers without pending events. */
   readonly upToDate: Set<Watcher>;
-  /** The other watchers, in the order in which `#fanOut()` will serve them. */
+  /** The watchers with pending events, in the order in which `#fanOut()` will serve them. */
   readonly behind: Set<Watcher>;
   /** Whether the feed has a `#fanOut()` job. With several jobs, it would get more than its share of each turn. */
   hasJob: boolean;

@@ -172,7 +172,7 @@ export class ServerConnection implements StreamFeedback {
   }
 
   #ended(close: ClientClose, events: ConnectionEvents): void {
-    // A node that stops without waiting may reset the connection, because the client has sent something since.
+    // If the node stops without reading the client's last request, the connection is reset instead of closed.
     const isCutOff = this.#leaving && close.code === ABNORMAL;
     const end = this.#verdict ?? (isCutOff ? LEFT : close);
     this.#closing = true;

@@ -366,7 +366,7 @@ export class Drain {
     const { directory, unhandled } = this.#parts;
     if (this.#hasStreams() || unhandled.messages > 0) return true;
     for (const { outbox } of directory.localConnections()) {
-      // A paused client may have left already, but its last messages have not been handled yet.
+      // Also waits for a client whose messages are held back, even if that client has disconnected.
       if (outbox.departing || outbox.sink.isPaused === true) return true;
     }
     return false;

@@ -60,7 +60,7 @@ export class ConnectionHealth {
    * a socket refuses messages during an ordinary closing handshake, and is unregistered only afterwards.
    */
   #hasEnded(outbox: Outbox): boolean {
-    // A paused socket is unregistered when its last messages have been handled.
+    // A closed socket that still has a backlog is not stale: it unregisters itself after handling the backlog.
     if (outbox.open || outbox.departing || outbox.sink.isPaused === true) return false;
     if (this.#closing.has(outbox)) return true;
     this.#closing.add(outbox);

@@ -63,7 +63,7 @@ export class ClientRights {
     this.#trim();
   }
 
-  /** Must be called when the client's socket has closed. Returns the client's share of the node's budget. */
+  /** Must be called when the client's socket has closed. Releases the client's part of `rightsBudget`. */
   ended(): void {
     this.#hasEnded = true;
     this.#trim();

@@ -30,7 +30,7 @@ describe("the client's bundle", () => {
     expect(source).not.toMatch(/\bimport\b|npm:|require\(/);
   });
 
-  test("the client bundle has about 12 kB gzipped", () => {
+  test("the gzipped client bundle is smaller than 12,500 bytes", () => {
     const bytes = readFileSync(file);
     const gzippedBytes = gzipSync(bytes, { level: 9 }).byteLength;
     report("client bundle", { bytes: bytes.byteLength, gzippedBytes });

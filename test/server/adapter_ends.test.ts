@@ -257,7 +257,7 @@ test("messages wait for a later turn once about 1,000 have arrived without a pau
   expect(lengths.length).toBe(2_640);
 });
 
-test("waiting messages are handled even if other work makes every turn too long", async () => {
+test("a socket works through its backlog even if other jobs keep the event loop busy", async () => {
   const lengths: number[] = [];
   const sim = new SimClock();
   let busyMs = 0;
@@ -275,7 +275,7 @@ test("waiting messages are handled even if other work makes every turn too long"
   expect(lengths.length).toBe(1_200);
 });
 
-test("the close timeout does not drop the waiting messages of a socket that has closed in time", async () => {
+test("the close timeout does not discard the backlog of a socket that has already closed", async () => {
   const lengths: number[] = [];
   const sim = new SimClock();
   // Each message takes a second, so the node handles 64 messages for each 2 ms of `sim`.
@@ -288,7 +288,7 @@ test("the close timeout does not drop the waiting messages of a socket that has 
   expect(lengths.length).toBe(170_000);
 });
 
-test("a socket handles its waiting messages at once, in order, if they would take more than 128 MiB", () => {
+test("a socket handles its backlog immediately and in order when the backlog would exceed 128 MiB", () => {
   const lengths: number[] = [];
   // Each message takes a second, and no timer fires.
   const clock = Object.assign(new SimClock().view(), { now: () => lengths.length * 1_000 });

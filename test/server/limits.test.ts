@@ -286,7 +286,7 @@ describe("limits", () => {
       expect(served.messages).toEqual([...texts, "later"]);
     });
 
-    test("the work that handlers do in microtasks counts towards the later turns", async () => {
+    test("the time that handlers spend in microtasks counts towards the time slice", async () => {
       const { served, clock, work } = await flooded();
       const before = served.messages.length;
       served.onMessage = () => queueMicrotask(work);
@@ -362,7 +362,7 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
-  test("a shutdown waits for the messages of a client that has left while they wait for a later turn", async () => {
+  test("a shutdown handles the backlog of a client that has already disconnected", async () => {
     const handled: unknown[] = [];
     const clock = new SimClock();
     // Each message takes 2 ms.

@@ -26,7 +26,7 @@ export const STEP_MESSAGES = 64;
 const UNTIMED_MESSAGES_MAX = 1_024;
 /** How long the server may handle waiting messages before it pauses, in ms. */
 const SLICE_MS = 100;
-/** The pause between two time slices, in ms. With 0, Deno would not read its sockets: see `serverClock`. */
+/** The pause between two time slices, in ms. Without a pause, Deno rarely reads its sockets: see `serverClock`. */
 const PAUSE_MS = 2;
 /** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
 const BACKLOG_BYTES_MAX = 134_217_728;
@@ -52,9 +52,9 @@ export class Pace {
   #isTurnOver = false;
   /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
   readonly #steps = new Deque<() => void>();
-  /** The number of pending timers of `#stepAfter()`. */
+  /** How many timers `#stepAfter()` has pending. The last one to fire ends the time slice. */
   #stepTimers = 0;
-  /** The end of the current time slice. A slice starts with its first step, so other work cannot use it up before. */
+  /** The end of the current time slice. The slice starts with its first step, so earlier work does not shorten it. */
   #sliceEndsAt: number | undefined;
 
   constructor(clock: Clock, limits: ResolvedLimits) {
