@@ -219,6 +219,7 @@ export interface FlotillaClient extends AsyncDisposable {
   /**
    * Replaces the connection at once, for example when the application knows that the network has changed. If
    * the client is waiting before its next attempt, it tries now. Does nothing if the client has ended.
+   * Messages that the node has not read yet may be lost, unless they were sent with `acknowledge`.
    */
   reconnect(): void;
   /**

@@ -320,8 +320,8 @@ class Client implements ConnectionSink {
   close(code: number, reason: string): void {
     this.#socket.close(code, reason);
     // If the process ended now, the client would lose its last messages and the close code. A leaving node
-    // waits for SDK clients before it closes their sockets, so it need not wait for them again.
-    if (this.envelope !== undefined) return;
+    // waits for SDK clients before it closes their sockets, so it waits again only for held-back messages.
+    if (this.envelope !== undefined && !this.isPaused) return;
     this.#cluster.serving.handling((this.#end ??= Promise.withResolvers()).promise);
   }
 

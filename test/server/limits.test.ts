@@ -4,12 +4,14 @@ import { afterEach, describe, expect, test } from "bun:test";
 import { encodeCredit, encodeMessage, SUBPROTOCOL } from "../../src/client_protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
+import { CLOSE } from "../../src/lib/close_codes.ts";
 import type { Listener, RemoteAddress } from "../../src/server/contract.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
+import type { ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -300,11 +302,32 @@ describe("limits", () => {
       expect([served.messages, served.closes]).toEqual([texts, [{ code: 1000, reason: "" }]]);
     });
 
-    test("the waiting messages are handled at once if the server closes the socket", async () => {
-      const { served } = await flooded(true);
-      served.socket.close(4409, "");
+    test.each([CLOSE.leaving, CLOSE.replaced])(
+      "waiting messages are still handled, in later turns, after the server has closed the socket with %d",
+      async (code) => {
+        const { served, advanceUntil } = await flooded();
+        const before = served.messages.length;
+        served.socket.close(code, "");
+        await Promise.resolve();
+        expect(served.messages.length).toBe(before);
+        await advanceUntil("all messages are handled", () => served.messages.length === texts.length);
+        expect(served.messages).toEqual(texts);
+      },
+    );
+
+    test("the waiting messages of a client are dropped when the server throws it out", async () => {
+      const { served, advanceUntil } = await flooded(true);
+      const before = served.messages.length;
+      served.socket.close(CLOSE.unauthorized, "");
+      await advanceUntil("the socket has closed", () => served.closes.length > 0);
+      expect(served.messages.length).toBe(before);
+    });
+
+    test("a socket with waiting messages reports the code with which the server has expelled it", async () => {
+      const { served } = await flooded();
+      (served.socket as ServerSocket).expel(CLOSE.unfinished, "");
       await until("the socket has closed", () => served.closes.length > 0);
-      expect(served.messages).toEqual(texts);
+      expect(served.closes).toEqual([{ code: CLOSE.unfinished, reason: "" }]);
     });
 
     test("the waiting messages are dropped after one whose handler has failed", async () => {
@@ -362,26 +385,51 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
-  test("a shutdown handles the backlog of a client that has already disconnected", async () => {
-    const handled: unknown[] = [];
-    const clock = new SimClock();
-    // Each message takes 2 ms.
-    const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
-    const { cluster, listener } = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
-      onMessage: (_id, text) => void handled.push(text),
+  describe("a shutdown handles the backlog", () => {
+    /** Starts a node that needs 2 ms for each message. No timer fires before `shutDown()`. */
+    async function slowNode() {
+      const handled: unknown[] = [];
+      const clock = new SimClock();
+      const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
+      const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
+        onMessage: (_id, text) => void handled.push(text),
+      });
+      ends.push(() => node.listener.close());
+      /** Resolves with the messages that were handled before the shutdown ended. */
+      async function shutDown(): Promise<unknown[] | undefined> {
+        let handledAtEnd: unknown[] | undefined;
+        void node.cluster.shutdown().then(() => handledAtEnd = [...handled]);
+        await until("the node has stopped, and the client is gone", async () => {
+          await clock.advance(50);
+          return handledAtEnd !== undefined && handled.length === texts.length;
+        });
+        return handledAtEnd;
+      }
+      return { cluster: node.cluster, listener: node.listener, handled, shutDown };
+    }
+    const burstAndClose = Uint8Array.from([...burst, 0x88, 0x80, 0, 0, 0, 0]);
+
+    test("of a client that has already disconnected", async () => {
+      const { cluster, listener, shutDown } = await slowNode();
+      const client = await connect(listener, undefined, "/ws?id=alice");
+      client.sendRaw(burstAndClose);
+      await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
+      expect(await cluster.routeText("alice", "an answer")).toBe(false);
+      expect(await shutDown()).toEqual(texts);
     });
-    ends.push(() => listener.close());
-    const client = await connect(listener, undefined, "/ws?id=alice");
-    client.sendRaw(Uint8Array.from([...burst, 0x88, 0x80, 0, 0, 0, 0]));
-    await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
-    expect(await cluster.routeText("alice", "an answer")).toBe(false);
-    let handledAtEnd: unknown[] | undefined;
-    void cluster.shutdown().then(() => handledAtEnd = [...handled]);
-    await until("the node has stopped, and the client is gone", async () => {
-      await clock.advance(50);
-      return handledAtEnd !== undefined && handled.length === texts.length;
+
+    test("of an SDK client that a newer connection has replaced", async () => {
+      const { cluster, listener, shutDown } = await slowNode();
+      const headers = { "sec-websocket-protocol": SUBPROTOCOL };
+      const client = await RawClient.connect(listener.port, "/ws?id=alice", headers);
+      ends.push(() => client.destroy());
+      await until("the server has answered", () => client.head !== "");
+      client.sendRaw(burstAndClose);
+      await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
+      (await connect(listener, undefined, "/ws?id=alice")).destroy();
+      await until("both connections are gone", () => cluster.view().connections.local === 0);
+      expect(await shutDown()).toEqual(texts);
     });
-    expect(handledAtEnd).toEqual(texts);
   });
 
   test("a shutdown waits until a client without the SDK has read its last messages", async () => {

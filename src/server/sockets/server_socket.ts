@@ -58,8 +58,6 @@ interface Backlog {
   readonly messages: Deque<string | Bytes>;
   /** How much of `Pace.backlogMemory` the backlog has taken. */
   bytes: number;
-  /** How many times `close()` has been called since the first message began to wait. */
-  closeCalls: number;
   /** Set if the socket has closed. The close event follows the last message. */
   end?: { readonly code: number; readonly reason: string };
 }
@@ -175,12 +173,8 @@ export class ServerSocket implements Socket {
   }
 
   close(code: number, reason: string): void {
-    if (this.#backlog !== undefined) {
-      // The waiting messages arrived before the close, so they must not be lost. They cannot wait any longer,
-      // because the client may be about to continue on a new connection.
-      this.#backlog.closeCalls++;
-      queueMicrotask(() => this.#handleBacklog(Infinity));
-    }
+    // Waiting messages count as unread, so a close drops them. They are kept if the client only changes its connection.
+    if (code !== CLOSE.leaving && code !== CLOSE.replaced) this.#backlog?.messages.clear();
     // Flushes first. A closing socket emits no `drain` event, so messages flushed later would never be
     // reported as sent.
     this.uncork();
@@ -196,8 +190,9 @@ export class ServerSocket implements Socket {
   terminate(): void {
     if (this.#state === "ended") return;
     this.#leave("closing");
+    const { code, reason } = this.#backlog?.end ?? { code: ABNORMAL, reason: "" };
     // Calls the close handler in a microtask, because the handler must not run inside this call.
-    queueMicrotask(() => this.#end(ABNORMAL, ""));
+    queueMicrotask(() => this.#end(code, reason));
     try {
       this.#raw.terminate();
     } catch (thrown) {
@@ -257,7 +252,7 @@ export class ServerSocket implements Socket {
     if (this.#backlog === undefined) {
       // If the runtime cannot stop reading, one client could fill the whole budget.
       if (!this.#raw.pause()) return false;
-      this.#backlog = { messages: new Deque(), bytes: 0, closeCalls: 0 };
+      this.#backlog = { messages: new Deque(), bytes: 0 };
       this.#pauseOrResume();
       pace.later(() => this.#handleBacklog(STEP_MESSAGES));
     }
@@ -271,11 +266,9 @@ export class ServerSocket implements Socket {
   #handleBacklog(count: number): void {
     const backlog = this.#backlog;
     if (backlog === undefined) return;
-    const { messages, closeCalls } = backlog;
+    const { messages } = backlog;
     for (let left = count; left > 0 && messages.size > 0; left--) {
       this.#handleMessage(messages.popFront() as string | Bytes);
-      // If a message makes the server close the socket, the later ones are dropped, as they are without a backlog.
-      if (backlog.closeCalls > closeCalls) messages.clear();
     }
     if (messages.size > 0) return this.#pace?.later(() => this.#handleBacklog(count));
     this.#dropBacklog();
