@@ -348,13 +348,7 @@ export class Channels {
    * clients connect together, spreads them over turns of the event loop.
    */
   paceOpen(subscriptions: number): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    function* job(): Job {
-      resolve();
-      yield subscriptions;
-    }
-    this.#openJobs.run(job());
-    return promise;
+    return this.#openJobs.spend(subscriptions);
   }
 
   /**

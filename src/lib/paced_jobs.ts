@@ -28,6 +28,17 @@ export class PacedJobs {
     this.#work();
   }
 
+  /** Resolves in the first turn that has budget left, and adds `cost` to the work of that turn. */
+  spend(cost: number): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    function* job(): Job {
+      resolve();
+      yield cost;
+    }
+    this.run(job());
+    return promise;
+  }
+
   /** If jobs are waiting, adds `cost` to the budget of the next turn. */
   extend(cost: number): void {
     if (this.#jobs.size > 0) this.#extra += cost;

@@ -6,8 +6,9 @@ const PAUSE_MS = 1;
 
 /**
  * Returns a clock that briefly pauses all chains of 0 ms timers once one chain has lasted `BUSY_MS_MAX`. In a chain,
- * each timer is set by the callback of the previous one. The first timer is never delayed, because outboxes
- * use such timers to detect the end of a turn.
+ * each timer is set by the callback of the previous one. A timer that is set after an `await` begins a new chain, so
+ * long jobs must use `PacedJobs`. The first timer is never delayed, because outboxes use such timers to detect the
+ * end of a turn.
  */
 export function pausingClock(clock: Clock): Clock {
   /** While a 0 ms timer fires: when the first timer of its chain was set. */

@@ -3,11 +3,10 @@ import { weightOf } from "../channel/request_load.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { sleep } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
-import type { Job } from "../lib/paced_jobs.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
@@ -52,6 +51,14 @@ interface Wish {
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
+/** A client's unanswered requests for the member list of one channel. */
+interface Listings {
+  /** Starts one request per turn of the event loop. */
+  readonly turns: PacedJobs;
+  /** Resolves when the latest request has been answered. */
+  readonly done: Promise<void>;
+}
+
 /** Handles one client's channel requests, such as subscribing and publishing. */
 export class ClientChannels {
   readonly #serving: Serving;
@@ -63,10 +70,8 @@ export class ClientChannels {
    * memory.
    */
   #publishChecks: Map<string, Promise<unknown>> | undefined;
-  /**
-   * Per channel, a promise that resolves when the next member-list request may start. Created on first use.
-   */
-  #listings: Map<string, Promise<void>> | undefined;
+  /** By channel. Created on first use. */
+  #listings: Map<string, Listings> | undefined;
   /**
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
@@ -248,15 +253,19 @@ export class ClientChannels {
     // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
     // is checked again before it is answered.
     await checkRight();
-    const listings = this.#listings ??= new Map<string, Promise<void>>();
-    const members = (): Promise<string> => this.#members(channel);
-    const list = listings.get(channel)?.then(checkRight).then(members) ?? members();
-    const pause = async (): Promise<void> => {
-      if (!this.#hasEnded) await sleep(this.#serving.clock, 0);
-      if (listings.get(channel) === done) listings.delete(channel);
+    const listings = this.#listings ??= new Map<string, Listings>();
+    const earlier = listings.get(channel);
+    // With `await sleep(clock, 0)` instead, the timers would not form a chain: see `serverClock`.
+    const turns = earlier?.turns ?? new PacedJobs(this.#serving.clock, 1);
+    const turn = async (): Promise<void> => {
+      if (!this.#hasEnded) await turns.spend(1);
     };
-    const done = list.then(pause, pause);
-    listings.set(channel, done);
+    const list = (earlier?.done.then(turn).then(checkRight) ?? turn()).then(() => this.#members(channel));
+    const forget = (): void => {
+      if (listings.get(channel)?.done === done) listings.delete(channel);
+    };
+    const done = list.then(forget, forget);
+    listings.set(channel, { turns, done });
     return await list;
   }
 

@@ -13,6 +13,8 @@ import {
 } from "../../src/client_protocol.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
+import { systemClock } from "../../src/lib/clock.ts";
+import { pausingClock } from "../../src/lib/server_clock.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import { RawClient } from "../server/raw_client.ts";
@@ -224,6 +226,24 @@ describe("a client", () => {
     channels.ended();
     await sim.clock.runUntil(() => codes.length === 4);
     expect(codes).toEqual(["resolved", "resolved", "node-lost", "node-lost"]);
+    await sim.stop();
+  });
+
+  test("on Deno, a node pauses between a client's members() calls, so that it reads its sockets", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const answeredAt: number[] = [];
+    // Each list takes 100 ms to encode.
+    const now = (): number => sim.clock.now() + answeredAt.length * 100;
+    const clock = pausingClock({ ...systemClock, now, timer: sim.clock.timer.bind(sim.clock) });
+    const serving = { ...node.cluster.serving, clock };
+    const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), {});
+    for (let count = 0; count < 10; count++) {
+      void channels.answer(request(TOPIC.members, "room")).then(() => answeredAt.push(sim.clock.now()));
+    }
+    await sim.clock.runUntil(() => answeredAt.length === 10);
+    expect(new Set(answeredAt).size).toBeGreaterThan(3);
     await sim.stop();
   });
 
