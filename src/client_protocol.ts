@@ -596,8 +596,13 @@ export function decodeRenewal(frame: Bytes): Record<string, string> {
  * Such a reply may be longer than the original.
  */
 export function checkErrorLength(frame: Bytes): void {
-  const isError = frame[0] === KIND.reply && frame[REPLY_HEADER_BYTES - 1] === FORMAT.error;
-  if (isError && frame.byteLength > ERROR_REPLY_BYTES_MAX) throw malformed("its error is too long");
+  if (isErrorReply(frame) && frame.byteLength > ERROR_REPLY_BYTES_MAX) {
+    throw malformed("its error is too long");
+  }
+}
+
+export function isErrorReply(frame: Bytes): boolean {
+  return frame[0] === KIND.reply && frame[REPLY_HEADER_BYTES - 1] === FORMAT.error;
 }
 
 /** Decodes a frame from a client. Payloads are views of `frame`. @throws FlotillaError `malformed` */

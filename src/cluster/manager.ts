@@ -1,5 +1,5 @@
 import { Channels } from "../channel/channels.ts";
-import { decodeFromClient, encodePong, isPing, KIND, withoutData } from "../client_protocol.ts";
+import { decodeFromClient, encodePong, isErrorReply, isPing, KIND, withoutData } from "../client_protocol.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
@@ -451,7 +451,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     // Uses `then()` because `await frame` would keep the original reply in memory, even after the code below
     // has replaced that reply with a short error.
     return frame.then(async (reply) => {
-      if (!outbox.sendReply(reply, isDelayed)) {
+      if (!outbox.sendReply(reply, isDelayed && !isErrorReply(reply))) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
         // exhaust memory.
         reply = withoutData(reply);

@@ -55,7 +55,7 @@ export interface Serving {
    * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
    * is not moved to another node. Resolves when the reply was sent or the client has disconnected. If the
    * client's queue is full, a short reply waits for room, and a long reply is replaced by an error. For
-   * `isDelayed`, see `Outbox.sendOnce`.
+   * `isDelayed`, see `Outbox.sendOnce`. An error never counts as delayed, because any client can cause errors.
    */
   reply(
     connectionId: string,

@@ -331,6 +331,24 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("refused members() calls do not let a client that never reads exceed outboxBytesMax", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { outboxBytesMax: 10_000 });
+    const sink = new FakeSink(node.clock, 0);
+    const eve = openClient(node.cluster, "eve", {
+      isSdk: true,
+      handlers: { authorize: () => false },
+      socket: Object.assign(sink, { terminate() {} }),
+    });
+    for (let number = 0; number < 100; number++) {
+      eve.message(encodeRequest({ ...request(TOPIC.members, "room"), number }));
+      await sim.clock.advance(1);
+    }
+    expect(sink.closedWith?.code).toBe(4008);
+    eve.close(1000, "");
+    await sim.stop();
+  });
+
   test("clients that ask for the members of a channel without presence in one turn share a few queries", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
