@@ -31,6 +31,7 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
+  copyOf,
   infoOf,
   type Member,
   type MemberOptions,
@@ -528,7 +529,7 @@ export class Channels {
       const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
       const off = events.on(event, listener as unknown as (member: Member) => void);
       const unwatch = this.#presenceOf(name).watch((kind, member) => {
-        if (kind === event) queueMicrotask(() => events.emit(event, member));
+        if (kind === event) queueMicrotask(() => events.emit(event, copyOf(member)));
       });
       return () => {
         off();

@@ -183,6 +183,14 @@ export function checkChannelName(name: unknown): asserts name is string {
   throw new FlotillaError("invalid-option", `cannot use channel ${shown(name)}: ${rule}`);
 }
 
+/**
+ * Returns a copy of a member for the application, which may change it. The node keeps the original, and may send
+ * it to clients. `structuredClone` would take several times as long.
+ */
+export function copyOf(member: Member): Member {
+  return { ...member, info: JSON.parse(JSON.stringify(member.info)) };
+}
+
 /** Returns the JSON text of a member's `info`, or undefined if there is none. */
 export function infoOf(options: MemberOptions): string | undefined {
   checkObject(options);

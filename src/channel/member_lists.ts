@@ -6,7 +6,7 @@ import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
-import { checkChannelName, type Member } from "./contract.ts";
+import { checkChannelName, copyOf, type Member } from "./contract.ts";
 import type { Feeds } from "./feeds.ts";
 
 /** The maximum number of members per page of a reply. */
@@ -70,7 +70,7 @@ export class MemberLists {
   async ofChannel(name: string): Promise<Member[]> {
     checkChannelName(name);
     await this.#joined();
-    return this.#audiences.presenceOf(name)?.members() ?? [...await this.#sharedListing(name)];
+    return (this.#audiences.presenceOf(name)?.members() ?? await this.#sharedListing(name)).map(copyOf);
   }
 
   /**

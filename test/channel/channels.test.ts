@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { Attendance } from "../../src/channel/attendance.ts";
-import { decodeToClient, encodeReply, KIND } from "../../src/client_protocol.ts";
+import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
@@ -970,6 +970,28 @@ describe("members", () => {
     await sim.settle(room.add("bob", { info: null }));
     expect(await room.members()).toMatchObject([{ info: null }]);
   });
+
+  test.each(["join", "members()"])(
+    "the application may change a member that it got from %s",
+    async (source) => {
+      await using it = await world(ROOMS);
+      const { sim, a } = it;
+      const room = a.cluster.channel("room:1");
+      const change = (member: Member): void => {
+        Object.assign(member.info as object, { email: "private" });
+        Object.assign(member, { userId: null });
+      };
+      const left: Member[] = [];
+      room.on("leave", (member) => left.push(member));
+      if (source === "join") room.on("join", change);
+      a.connect("tab", Infinity, { userId: "ann" });
+      await sim.settle(room.add("tab", { info: {} }));
+      a.cluster.unregisterConnection("tab");
+      if (source === "members()") (await room.members()).forEach(change);
+      await sim.clock.advance(6_000);
+      expect(left.map(({ userId, info }) => ({ userId, info }))).toEqual([{ userId: "ann", info: {} }]);
+    },
+  );
 
   test("removing a member from a channel emits `leave` immediately", async () => {
     await using it = await world(ROOMS);
