@@ -444,6 +444,22 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "the more clients flood a node, the fewer requests it takes from each, down to 16",
   },
   {
+    harm: "one client keeps a node on Deno from reading its sockets with requests for member lists",
+    file: "src/server/client_channels.ts",
+    guard: "await turns.spend(1);",
+    instead: "await new Promise<void>((resolve) => this.#serving.clock.timer(0, resolve));",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "on Deno, a node pauses between a client's members() calls, so that it reads its sockets",
+  },
+  {
+    harm: "a client without any rights makes a node queue megabytes of errors",
+    file: "src/cluster/manager.ts",
+    guard: "isDelayed && !isErrorReply(reply)",
+    instead: "isDelayed",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "refused members() calls do not let a client that never reads exceed outboxBytesMax",
+  },
+  {
     harm: "clients without any rights overload a node with requests for member lists",
     file: "src/server/client_channels.ts",
     guard: "await checkRight();",
@@ -524,8 +540,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients whose identities list many channels block a node by connecting at the same time",
     file: "src/channel/channels.ts",
-    guard: "yield subscriptions;",
-    instead: "yield 0;",
+    guard: "this.#openJobs.spend(subscriptions)",
+    instead: "this.#openJobs.spend(0)",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "if clients whose identities list 1,000 channels connect at once, a node admits them over several turns",
