@@ -31,6 +31,7 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
+  copyOf,
   infoOf,
   type Member,
   type MemberOptions,
@@ -348,13 +349,7 @@ export class Channels {
    * clients connect together, spreads them over turns of the event loop.
    */
   paceOpen(subscriptions: number): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    function* job(): Job {
-      resolve();
-      yield subscriptions;
-    }
-    this.#openJobs.run(job());
-    return promise;
+    return this.#openJobs.spend(subscriptions);
   }
 
   /**
@@ -534,7 +529,7 @@ export class Channels {
       const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
       const off = events.on(event, listener as unknown as (member: Member) => void);
       const unwatch = this.#presenceOf(name).watch((kind, member) => {
-        if (kind === event) queueMicrotask(() => events.emit(event, member));
+        if (kind === event) queueMicrotask(() => events.emit(event, copyOf(member)));
       });
       return () => {
         off();

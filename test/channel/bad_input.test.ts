@@ -13,6 +13,8 @@ import {
 } from "../../src/client_protocol.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
+import { systemClock } from "../../src/lib/clock.ts";
+import { pausingClock } from "../../src/lib/server_clock.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import { RawClient } from "../server/raw_client.ts";
@@ -227,6 +229,24 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("on Deno, a node pauses between a client's members() calls, so that it reads its sockets", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const answeredAt: number[] = [];
+    // Each list takes 100 ms to encode.
+    const now = (): number => sim.clock.now() + answeredAt.length * 100;
+    const clock = pausingClock({ ...systemClock, now, timer: sim.clock.timer.bind(sim.clock) });
+    const serving = { ...node.cluster.serving, clock };
+    const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), {});
+    for (let count = 0; count < 10; count++) {
+      void channels.answer(request(TOPIC.members, "room")).then(() => answeredAt.push(sim.clock.now()));
+    }
+    await sim.clock.runUntil(() => answeredAt.length === 10);
+    expect(new Set(answeredAt).size).toBeGreaterThan(3);
+    await sim.stop();
+  });
+
   test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
@@ -308,6 +328,24 @@ describe("a client", () => {
     const lists = sink.received.filter(({ length }) => length > 1_000_000);
     expect([sink.closedWith, lists.length]).toEqual([undefined, 4]);
     alice.close(1000, "");
+    await sim.stop();
+  });
+
+  test("refused members() calls do not let a client that never reads exceed outboxBytesMax", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { outboxBytesMax: 10_000 });
+    const sink = new FakeSink(node.clock, 0);
+    const eve = openClient(node.cluster, "eve", {
+      isSdk: true,
+      handlers: { authorize: () => false },
+      socket: Object.assign(sink, { terminate() {} }),
+    });
+    for (let number = 0; number < 100; number++) {
+      eve.message(encodeRequest({ ...request(TOPIC.members, "room"), number }));
+      await sim.clock.advance(1);
+    }
+    expect(sink.closedWith?.code).toBe(4008);
+    eve.close(1000, "");
     await sim.stop();
   });
 
