@@ -439,8 +439,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     if (!isPing(frame)) return this.#streams.clientFrame(outbox, frame);
     // Skips the pong if messages are queued for the client, because any message shows that this node is
     // alive. If every ping got a pong, a client that pings but never reads could fill this node's memory with
-    // pongs.
-    if (outbox.queuedBytes === 0) outbox.send(encodePong(), 1, () => {}, Infinity, false);
+    // pongs. The pong is sent like a reply, so that a redirected client gets it while it waits for its last replies.
+    if (outbox.queuedBytes === 0) void outbox.queueReply(encodePong());
   }
 
   /** See `Serving.reply`. */

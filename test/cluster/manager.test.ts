@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import {
   decodeToClient,
   encodeMessage,
+  encodeGoodbye,
   encodePing,
   encodePong,
   encodeReply,
@@ -220,6 +221,16 @@ describe("a node of the cluster", () => {
     sink.bytesPerMs = 0;
     for (let ping = 0; ping < 3; ping++) node.cluster.clientFrame("alice", encodePing());
     expect(sink.bufferedBytes).toBe(1);
+    await sim.stop();
+  });
+
+  test("a leaving node answers the pings of an SDK client that still waits for a reply", async () => {
+    const sim = new SimCluster(7);
+    const node = await sim.node("a");
+    const sink = node.connectSdk("alice");
+    await sim.settle(node.cluster.drain({ force: true }));
+    node.cluster.clientFrame("alice", encodePing());
+    expect(sink.received).toEqual([encodeGoodbye(null), encodePong()]);
     await sim.stop();
   });
 
