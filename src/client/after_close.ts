@@ -24,7 +24,8 @@ export type NextStep =
  * The client retries if its credentials have expired. It never follows a redirect from `wss:` to `ws:`.
  */
 export function afterClose({ code, reason, redirect }: ClientClose, from: URL): NextStep {
-  if (FINAL.has(code) && reason !== EXPIRED) return { kind: "end" };
+  const hasExpired = code === CLOSE.unauthorized && reason === EXPIRED;
+  if (FINAL.has(code) && !hasExpired) return { kind: "end" };
   const url = code === CLOSE.leaving ? socketUrl(redirect ?? redirectIn(reason)) : undefined;
   if (url === undefined || (from.protocol === "wss:" && url.protocol === "ws:")) return { kind: "retry" };
   return { kind: "redirect", url };

@@ -114,6 +114,13 @@ describe("closing", () => {
     expect(socket.texts).toEqual([]);
   });
 
+  test.each([1000, 4409])("the reason `expired` does not make a client reconnect after %i", async (code) => {
+    const { client, socket } = await connected({ reconnect: true });
+    client.on("disconnect", () => client.close(4000));
+    socket.lose(code, "expired");
+    expect(await client.closed).toEqual({ code, reason: "expired" });
+  });
+
   test("a client reports the close code 1006 if the connection drops, on every runtime", async () => {
     const { client, socket } = await connected();
     socket.lose(0);
