@@ -229,8 +229,10 @@ export class Client implements FlotillaClient {
     try {
       await this.#introduce(connection, signal);
     } catch (thrown) {
+      const { end, url } = connection;
       connection.close(CLOSE.normal, "onConnect failed");
       this.#requests.end(connection);
+      if (end !== undefined && this.#isFinal(end, url)) this.#end(end);
       throw thrown;
     }
     return connection;
@@ -314,16 +316,21 @@ export class Client implements FlotillaClient {
     const isReplacing = this.#isReplacing;
     this.#isReplacing = false;
     const mayReconnect = !connection.closedHere && !this.#ended && (this.#settings.reconnect || isReplacing);
-    const next = afterClose(close, connection.url);
-    const hasReplacedItself = close.code === CLOSE.replaced && this.#dialler.blameAbandonedAttempt();
-    if (!mayReconnect || (next.kind === "end" && !hasReplacedItself)) return this.#end(close);
+    if (!mayReconnect || this.#isFinal(close, connection.url)) return this.#end(close);
     if (this.#settings.clock.now() - this.#openedAt >= STABLE_MS) {
       this.#attempts = 0;
       this.#dialler.stable();
     }
+    const next = afterClose(close, connection.url);
     const isRedirected = next.kind === "redirect" && this.#dialler.redirect(next.url);
     this.#events.emit("disconnect", close);
     this.#tryLater(isRedirected || isReplacing ? 0 : this.#delayMs(), close.reason);
+  }
+
+  /** Whether `close` forbids the client to reconnect. Must be called at most once for each connection. */
+  #isFinal(close: ClientClose, url: URL): boolean {
+    const hasReplacedItself = close.code === CLOSE.replaced && this.#dialler.blameAbandonedAttempt();
+    return afterClose(close, url).kind === "end" && !hasReplacedItself;
   }
 
   /**

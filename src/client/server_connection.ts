@@ -61,6 +61,8 @@ export class ServerConnection implements StreamFeedback {
    * arrival.
    */
   inUse = false;
+  /** The close code and reason that the socket has reported. Undefined until the socket has closed. */
+  end: ClientClose | undefined;
   readonly #messageBytesMax: number;
   readonly #socket: Socket;
   readonly #settings: ClientSettings;
@@ -80,7 +82,6 @@ export class ServerConnection implements StreamFeedback {
    * reports.
    */
   #verdict: ClientClose | undefined;
-  #end: ClientClose | undefined;
 
   constructor(socket: Socket, url: URL, hello: Hello, settings: ClientSettings) {
     this.url = url;
@@ -113,7 +114,7 @@ export class ServerConnection implements StreamFeedback {
     this.#events = events;
     for (const data of this.#held) this.#take(data);
     this.#held = [];
-    if (this.#end !== undefined) this.#ended(this.#end, events);
+    if (this.end !== undefined) this.#ended(this.end, events);
   }
 
   /**
@@ -166,9 +167,9 @@ export class ServerConnection implements StreamFeedback {
 
   lost(code: number, reason: string): void {
     this.#watch.stop();
-    this.#end = { code, reason };
+    this.end = { code, reason };
     this.over();
-    if (this.#events !== undefined) this.#ended(this.#end, this.#events);
+    if (this.#events !== undefined) this.#ended(this.end, this.#events);
   }
 
   #ended(close: ClientClose, events: ConnectionEvents): void {

@@ -337,6 +337,24 @@ test.each<[string, string, () => Promise<void>]>([
   expect(node.sockets[0]?.closedWith).toEqual({ code: 1000, reason: "onConnect failed" });
 });
 
+test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
+  "if the node closes with %i while onConnect waits for a reply, a reconnecting client opens %i sockets in all",
+  async (code, sockets) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
+    const client = await node.connect({ clock, reconnect: true, onConnect });
+    const closes: unknown[] = [];
+    client.on("close", (close) => void closes.push(close));
+    client.reconnect();
+    await clock.advance(10);
+    node.sockets[1]?.lose(code, "go away");
+    await clock.advance(5_000);
+    expect([node.sockets.length, closes]).toEqual([sockets, sockets === 2 ? [{ code, reason: "go away" }] : []]);
+    client.close();
+  },
+);
+
 const cutOff = (frame: Bytes): Bytes => frame.slice(0, -1);
 
 describe("when the node breaks the protocol", () => {
