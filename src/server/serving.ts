@@ -188,7 +188,7 @@ export interface RouteOptions {
    */
   readonly origins?: "*" | readonly string[];
   /**
-   * Called for each message from a client, in order. `identity` is what `authenticate` has returned for the
+   * Called for each message of a connection, in order. `identity` is what `authenticate` has returned for the
    * client. The next message waits until the returned promise has settled. If too many messages are waiting,
    * the server pauses reading from the client. Default: messages are ignored.
    *
