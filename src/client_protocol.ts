@@ -577,7 +577,8 @@ export function isPing(frame: Bytes): boolean {
 }
 
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
-  return withText(headed(KIND.renewal), JSON.stringify(query));
+  // JavaScript callers may pass numbers or null. They become text, as they do in the URL of a handshake.
+  return withText(headed(KIND.renewal), JSON.stringify(Object.fromEntries(new URLSearchParams(query))));
 }
 
 /** Returns the parameters in a `renewal` message. @throws FlotillaError `malformed` */

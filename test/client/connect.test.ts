@@ -1,8 +1,9 @@
 /** How `connect()` succeeds and fails. Uses sockets in memory. */
 import { describe, expect, test } from "bun:test";
-import { encodeData, encodeHello, SUBPROTOCOL } from "../../src/client_protocol.ts";
+import { decodeRenewal, encodeRenew, encodeData, encodeHello, SUBPROTOCOL } from "../../src/client_protocol.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ConnectOptions, WebSocketConstructor } from "../../src/client/contract.ts";
+import type { Bytes } from "../../src/lib/bytes.ts";
 import { until } from "../support/until.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { FakeNode, type FakeSocket, welcome } from "./fake_node.ts";
@@ -152,6 +153,17 @@ describe("query", () => {
     const node = new FakeNode();
     const client = await node.connect({ query: async () => ({ token: "fresh", room: "1" }) });
     expect(onlySocket(node).url).toBe("ws://node.test/ws?token=fresh&room=1");
+    client.close();
+  });
+
+  test("a renewal turns the values of `query` into text, as the URL does", async () => {
+    const node = new FakeNode();
+    const client = await node.connect({ query: () => JSON.parse('{ "after": 17, "room": null }') });
+    const socket = onlySocket(node);
+    expect(socket.url).toBe("ws://node.test/ws?token=secret&after=17&room=null");
+    const renewal = new Promise<string | Bytes>((resolve) => socket.send = resolve);
+    socket.say(encodeRenew());
+    expect(decodeRenewal(await renewal as Bytes)).toEqual({ after: "17", room: "null" });
     client.close();
   });
 
