@@ -342,7 +342,8 @@ test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
   async (code, sockets) => {
     const clock = new SimClock();
     const node = new FakeNode();
-    const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
+    const onConnect = ({ request }: NewConnection): unknown =>
+      node.sockets.length === 2 && request("sign in");
     const client = await node.connect({ clock, reconnect: true, onConnect });
     const closes: unknown[] = [];
     client.on("close", (close) => void closes.push(close));
@@ -350,7 +351,10 @@ test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
     await clock.advance(10);
     node.sockets[1]?.lose(code, "go away");
     await clock.advance(5_000);
-    expect([node.sockets.length, closes]).toEqual([sockets, sockets === 2 ? [{ code, reason: "go away" }] : []]);
+    expect([node.sockets.length, closes]).toEqual([
+      sockets,
+      sockets === 2 ? [{ code, reason: "go away" }] : [],
+    ]);
     client.close();
   },
 );

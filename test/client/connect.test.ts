@@ -1,6 +1,12 @@
 /** How `connect()` succeeds and fails. Uses sockets in memory. */
 import { describe, expect, test } from "bun:test";
-import { decodeRenewal, encodeRenew, encodeData, encodeHello, SUBPROTOCOL } from "../../src/client_protocol.ts";
+import {
+  decodeRenewal,
+  encodeData,
+  encodeHello,
+  encodeRenew,
+  SUBPROTOCOL,
+} from "../../src/client_protocol.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ConnectOptions, WebSocketConstructor } from "../../src/client/contract.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";

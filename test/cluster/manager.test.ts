@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import {
   decodeToClient,
-  encodeMessage,
   encodeGoodbye,
+  encodeMessage,
   encodePing,
   encodePong,
   encodeReply,
