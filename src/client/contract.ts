@@ -75,7 +75,8 @@ export interface ConnectOptions {
   /**
    * The maximum delay before the first reconnect attempt, in milliseconds. The maximum doubles with every
    * attempt, and the actual delay is random between 0 and that maximum. There is no delay after a redirect
-   * from a node that is shutting down. Default 500.
+   * from a node that is shutting down, unless the client has just followed five redirects without staying
+   * connected for 5 s. Default 500.
    */
   readonly reconnectDelayMs?: number | undefined;
   /** The cap on the reconnect delay, in milliseconds. Default 30,000. */
