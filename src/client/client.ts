@@ -232,7 +232,7 @@ export class Client implements FlotillaClient {
       const { end, url } = connection;
       connection.close(CLOSE.normal, "onConnect failed");
       this.#requests.end(connection);
-      if (end !== undefined && this.#isFinal(end, url)) this.#end(end);
+      if (end !== undefined && !this.#ended && this.#isFinal(end, url)) this.#end(end);
       throw thrown;
     }
     return connection;

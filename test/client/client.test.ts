@@ -359,6 +359,21 @@ test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
   },
 );
 
+test("a client emits `close` once if both sides close it while onConnect waits for a reply", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
+  const client = await node.connect({ clock, reconnect: true, onConnect });
+  const codes: number[] = [];
+  client.on("close", ({ code }) => void codes.push(code));
+  client.reconnect();
+  await clock.advance(10);
+  node.sockets[1]?.lose(4001);
+  client.close();
+  await clock.advance(10);
+  expect(codes).toEqual([1000]);
+});
+
 const cutOff = (frame: Bytes): Bytes => frame.slice(0, -1);
 
 describe("when the node breaks the protocol", () => {
