@@ -55,6 +55,9 @@ export interface ConnectOptions {
    * function sends through `connection` arrive before all others, which is useful for rejoining a room. All
    * other messages wait until the returned promise resolves. If the function throws, or takes longer than
    * `connectTimeoutMs`, the attempt to connect fails.
+   *
+   * Incoming messages, streams and requests also wait until the promise resolves. So if this function awaits a
+   * request, the server's `onRequest` must not wait for the client, for example by awaiting `routeStream()`.
    */
   readonly onConnect?: ((connection: NewConnection) => unknown) | undefined;
   /**
