@@ -58,6 +58,7 @@ export class Requests {
         signal?.removeEventListener("abort", abort);
         if (reply instanceof FlotillaError) reject(reply);
         else resolve(reply);
+        pending.connection?.leaveIfDone();
       };
       const abort = (): void => settle(failure("aborted", "the signal was aborted"));
       const timer = clock.timer(timeoutMs, () => {

@@ -219,8 +219,7 @@ export class ServerConnection implements StreamFeedback {
           this.#socket.send(encodeReply(frame.number, refusal ?? reply));
         });
       case "reply":
-        this.replied(frame.number, frame.data);
-        return this.#leaving ? this.#leaveIfAnswered() : undefined;
+        return this.replied(frame.number, frame.data);
       case "long":
         return this.#watch.heard(frame.bytes);
       case "goodbye":
@@ -280,11 +279,15 @@ export class ServerConnection implements StreamFeedback {
     // A busy or throttling node may need longer to read the messages than a closing socket would wait.
     if (this.#hasSentMessages) this.confirm();
     this.#leaving = true;
-    this.#leaveIfAnswered();
+    this.leaveIfDone();
   }
 
-  #leaveIfAnswered(): void {
-    if (this.isAwaited()) return;
+  /**
+   * Closes the socket if the node has said goodbye and no request is pending. Must be called whenever a request
+   * on this connection ends, even if it times out or is aborted.
+   */
+  leaveIfDone(): void {
+    if (!this.#leaving || this.#closing || this.isAwaited()) return;
     this.#abandon(LEFT.code, LEFT.reason, "node-lost", CLOSE.normal);
   }
 

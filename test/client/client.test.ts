@@ -293,6 +293,25 @@ describe("a client that has reconnected", () => {
     client.close();
   });
 
+  test("after goodbye, a client moves as soon as its last request has timed out", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock, reconnect: true });
+    const reply = client.request("pay", { timeoutMs: 1_000 }).catch(({ code }) => code);
+    node.sockets[0]?.say(encodeGoodbye("ws://next.example/ws"));
+    await clock.advance(1_010);
+    expect([await reply, node.sockets.length]).toEqual(["timeout", 2]);
+    client.close();
+  });
+
+  test("close() keeps its code if the client is waiting for a reply after goodbye", async () => {
+    const { client, socket } = await connected();
+    client.request("pay").catch(() => {});
+    socket.say(encodeGoodbye(null));
+    client.close(4000, "done");
+    expect(await client.closed).toEqual({ code: 4000, reason: "done" });
+  });
+
   test("after goodbye, a client keeps its connection until the node has read its messages", async () => {
     const node = new AnsweringNode();
     const client = await node.connect();
