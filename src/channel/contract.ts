@@ -151,8 +151,9 @@ export interface User {
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
    * default. If a node does not answer in time, its connections are not counted and may still be open.
    *
-   * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. The call
-   * waits at most 500 ms for nodes that have no connections of the user.
+   * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
+   * reconnecting SDK client retries a refused handshake unless the code is 4001. The call waits at most 500 ms
+   * for nodes that have no connections of the user.
    *
    * Do not call this method in `authenticate` to end the user's older connections: it would refuse the new
    * connection too. To allow only one connection per user, return the userId as `connectionId` as well.
