@@ -173,9 +173,9 @@ export class ServerConnection implements StreamFeedback {
   }
 
   #ended(close: ClientClose, events: ConnectionEvents): void {
-    // If the node stops without reading the client's last request, the connection is reset instead of closed.
-    const isCutOff = this.#leaving && close.code === ABNORMAL;
-    const end = this.#verdict ?? (isCutOff ? LEFT : close);
+    const cause = this.#verdict ?? close;
+    // If the node stops without reading the client's last request, the connection is reset or falls silent.
+    const end = this.#leaving && cause.code === ABNORMAL ? LEFT : cause;
     this.#closing = true;
     this.#failStreams("node-lost", `the connection closed with ${end.code} ${end.reason}`.trimEnd());
     events.ended(this.#redirect === undefined ? end : { ...end, redirect: this.#redirect });

@@ -328,6 +328,19 @@ describe("a client that has reconnected", () => {
     client.close();
   });
 
+  test("a client follows the redirect of a goodbye even if the node then stops answering", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock, reconnect: true });
+    const [socket] = node.sockets as [FakeSocket];
+    socket.answers = false;
+    client.send("last");
+    socket.say(encodeGoodbye("ws://next.example/ws"));
+    await clock.advance(30_000);
+    expect(node.sockets[1]?.url).toContain("next.example");
+    client.close();
+  });
+
   test("a client follows the redirect of a goodbye even if the connection then breaks", async () => {
     const node = new AnsweringNode();
     const client = await node.connect({ reconnect: true, reconnectDelayMs: 1 });
