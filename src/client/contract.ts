@@ -55,6 +55,9 @@ export interface ConnectOptions {
    * function sends through `connection` arrive before all others, which is useful for rejoining a room. All
    * other messages wait until the returned promise resolves. If the function throws, or takes longer than
    * `connectTimeoutMs`, the attempt to connect fails.
+   *
+   * Incoming messages, streams and requests also wait until the promise resolves. So if this function awaits a
+   * request, the server's `onRequest` must not wait for the client, for example by awaiting `routeStream()`.
    */
   readonly onConnect?: ((connection: NewConnection) => unknown) | undefined;
   /**
@@ -75,7 +78,8 @@ export interface ConnectOptions {
   /**
    * The maximum delay before the first reconnect attempt, in milliseconds. The maximum doubles with every
    * attempt, and the actual delay is random between 0 and that maximum. There is no delay after a redirect
-   * from a node that is shutting down. Default 500.
+   * from a node that is shutting down, unless the client has just followed five redirects without staying
+   * connected for 5 s. Default 500.
    */
   readonly reconnectDelayMs?: number | undefined;
   /** The cap on the reconnect delay, in milliseconds. Default 30,000. */

@@ -61,6 +61,8 @@ export class ServerConnection implements StreamFeedback {
    * arrival.
    */
   inUse = false;
+  /** The close code and reason that the socket has reported. Undefined until the socket has closed. */
+  end: ClientClose | undefined;
   readonly #messageBytesMax: number;
   readonly #socket: Socket;
   readonly #settings: ClientSettings;
@@ -80,7 +82,6 @@ export class ServerConnection implements StreamFeedback {
    * reports.
    */
   #verdict: ClientClose | undefined;
-  #end: ClientClose | undefined;
 
   constructor(socket: Socket, url: URL, hello: Hello, settings: ClientSettings) {
     this.url = url;
@@ -113,7 +114,7 @@ export class ServerConnection implements StreamFeedback {
     this.#events = events;
     for (const data of this.#held) this.#take(data);
     this.#held = [];
-    if (this.#end !== undefined) this.#ended(this.#end, events);
+    if (this.end !== undefined) this.#ended(this.end, events);
   }
 
   /**
@@ -166,15 +167,15 @@ export class ServerConnection implements StreamFeedback {
 
   lost(code: number, reason: string): void {
     this.#watch.stop();
-    this.#end = { code, reason };
+    this.end = { code, reason };
     this.over();
-    if (this.#events !== undefined) this.#ended(this.#end, this.#events);
+    if (this.#events !== undefined) this.#ended(this.end, this.#events);
   }
 
   #ended(close: ClientClose, events: ConnectionEvents): void {
-    // If the node stops without reading the client's last request, the connection is reset instead of closed.
-    const isCutOff = this.#leaving && close.code === ABNORMAL;
-    const end = this.#verdict ?? (isCutOff ? LEFT : close);
+    const cause = this.#verdict ?? close;
+    // If the node stops without reading the client's last request, the connection is reset or falls silent.
+    const end = this.#leaving && cause.code === ABNORMAL ? LEFT : cause;
     this.#closing = true;
     this.#failStreams("node-lost", `the connection closed with ${end.code} ${end.reason}`.trimEnd());
     events.ended(this.#redirect === undefined ? end : { ...end, redirect: this.#redirect });
@@ -218,8 +219,7 @@ export class ServerConnection implements StreamFeedback {
           this.#socket.send(encodeReply(frame.number, refusal ?? reply));
         });
       case "reply":
-        this.replied(frame.number, frame.data);
-        return this.#leaving ? this.#leaveIfAnswered() : undefined;
+        return this.replied(frame.number, frame.data);
       case "long":
         return this.#watch.heard(frame.bytes);
       case "goodbye":
@@ -279,11 +279,15 @@ export class ServerConnection implements StreamFeedback {
     // A busy or throttling node may need longer to read the messages than a closing socket would wait.
     if (this.#hasSentMessages) this.confirm();
     this.#leaving = true;
-    this.#leaveIfAnswered();
+    this.leaveIfDone();
   }
 
-  #leaveIfAnswered(): void {
-    if (this.isAwaited()) return;
+  /**
+   * Closes the socket if the node has said goodbye and no request is pending. Must be called whenever a request
+   * on this connection ends, even if it times out or is aborted.
+   */
+  leaveIfDone(): void {
+    if (!this.#leaving || this.#closing || this.isAwaited()) return;
     this.#abandon(LEFT.code, LEFT.reason, "node-lost", CLOSE.normal);
   }
 

@@ -114,6 +114,13 @@ describe("closing", () => {
     expect(socket.texts).toEqual([]);
   });
 
+  test.each([1000, 4409])("the reason `expired` does not make a client reconnect after %i", async (code) => {
+    const { client, socket } = await connected({ reconnect: true });
+    client.on("disconnect", () => client.close(4000));
+    socket.lose(code, "expired");
+    expect(await client.closed).toEqual({ code, reason: "expired" });
+  });
+
   test("a client reports the close code 1006 if the connection drops, on every runtime", async () => {
     const { client, socket } = await connected();
     socket.lose(0);
@@ -286,6 +293,25 @@ describe("a client that has reconnected", () => {
     client.close();
   });
 
+  test("after goodbye, a client moves as soon as its last request has timed out", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock, reconnect: true });
+    const reply = client.request("pay", { timeoutMs: 1_000 }).catch(({ code }) => code);
+    node.sockets[0]?.say(encodeGoodbye("ws://next.example/ws"));
+    await clock.advance(1_010);
+    expect([await reply, node.sockets.length]).toEqual(["timeout", 2]);
+    client.close();
+  });
+
+  test("close() keeps its code if the client is waiting for a reply after goodbye", async () => {
+    const { client, socket } = await connected();
+    client.request("pay").catch(() => {});
+    socket.say(encodeGoodbye(null));
+    client.close(4000, "done");
+    expect(await client.closed).toEqual({ code: 4000, reason: "done" });
+  });
+
   test("after goodbye, a client keeps its connection until the node has read its messages", async () => {
     const node = new AnsweringNode();
     const client = await node.connect();
@@ -299,6 +325,19 @@ describe("a client that has reconnected", () => {
     expect(socket.closedWith).toBeUndefined();
     socket.say(encodeReply((socket.frames.at(-1) as RequestFrame).number, ""));
     expect(socket.closedWith?.code).toBe(1000);
+    client.close();
+  });
+
+  test("a client follows the redirect of a goodbye even if the node then stops answering", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock, reconnect: true });
+    const [socket] = node.sockets as [FakeSocket];
+    socket.answers = false;
+    client.send("last");
+    socket.say(encodeGoodbye("ws://next.example/ws"));
+    await clock.advance(30_000);
+    expect(node.sockets[1]?.url).toContain("next.example");
     client.close();
   });
 
@@ -328,6 +367,43 @@ test.each<[string, string, () => Promise<void>]>([
   const node = new FakeNode();
   await expect(node.connect({ onConnect, connectTimeoutMs: 20 })).rejects.toMatchObject({ code });
   expect(node.sockets[0]?.closedWith).toEqual({ code: 1000, reason: "onConnect failed" });
+});
+
+test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
+  "if the node closes with %i while onConnect waits for a reply, a reconnecting client opens %i sockets in all",
+  async (code, sockets) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const onConnect = ({ request }: NewConnection): unknown =>
+      node.sockets.length === 2 && request("sign in");
+    const client = await node.connect({ clock, reconnect: true, onConnect });
+    const closes: unknown[] = [];
+    client.on("close", (close) => void closes.push(close));
+    client.reconnect();
+    await clock.advance(10);
+    node.sockets[1]?.lose(code, "go away");
+    await clock.advance(5_000);
+    expect([node.sockets.length, closes]).toEqual([
+      sockets,
+      sockets === 2 ? [{ code, reason: "go away" }] : [],
+    ]);
+    client.close();
+  },
+);
+
+test("a client emits `close` once if both sides close it while onConnect waits for a reply", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
+  const client = await node.connect({ clock, reconnect: true, onConnect });
+  const codes: number[] = [];
+  client.on("close", ({ code }) => void codes.push(code));
+  client.reconnect();
+  await clock.advance(10);
+  node.sockets[1]?.lose(4001);
+  client.close();
+  await clock.advance(10);
+  expect(codes).toEqual([1000]);
 });
 
 const cutOff = (frame: Bytes): Bytes => frame.slice(0, -1);
