@@ -232,7 +232,9 @@ export class Client implements FlotillaClient {
       const { end, url } = connection;
       connection.close(CLOSE.normal, "onConnect failed");
       this.#requests.end(connection);
-      if (end !== undefined && !this.#ended && this.#isFinal(end, url)) this.#end(end);
+      if (end === undefined || this.#ended) throw thrown;
+      if (this.#isFinal(end, url)) this.#end(end);
+      else this.#followRedirect(end, url);
       throw thrown;
     }
     return connection;
@@ -321,10 +323,15 @@ export class Client implements FlotillaClient {
       this.#attempts = 0;
       this.#dialler.stable();
     }
-    const next = afterClose(close, connection.url);
-    const isRedirected = next.kind === "redirect" && this.#dialler.redirect(next.url);
+    const isRedirected = this.#followRedirect(close, connection.url);
     this.#events.emit("disconnect", close);
     this.#tryLater(isRedirected || isReplacing ? 0 : this.#delayMs(), close.reason);
+  }
+
+  /** If `close` names another node, makes the next attempt go there. Returns whether it will. */
+  #followRedirect(close: ClientClose, url: URL): boolean {
+    const next = afterClose(close, url);
+    return next.kind === "redirect" && this.#dialler.redirect(next.url);
   }
 
   /** Whether `close` forbids the client to reconnect. Must be called at most once for each connection. */

@@ -190,8 +190,7 @@ export interface RouteOptions {
   /**
    * Called for each message of a connection, in order. `identity` is what `authenticate` has returned for the
    * client. The next message waits until the returned promise has settled. If too many messages are waiting,
-   * the server pauses reading from the client. After a reconnect, messages that still wait on the old connection may
-   * follow those of the new one. Default: messages are ignored.
+   * the server pauses reading from the client. Default: messages are ignored.
    *
    * If this function throws or rejects, the connection closes with 1011. But if the client sent the message
    * with `acknowledge`, the client gets an error and stays connected.

@@ -406,6 +406,19 @@ test("a client emits `close` once if both sides close it while onConnect waits f
   expect(codes).toEqual([1000]);
 });
 
+test("a reconnecting client follows a redirect that arrives while onConnect waits for a reply", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
+  const client = await node.connect({ clock, reconnect: true, onConnect });
+  client.reconnect();
+  await clock.advance(10);
+  node.sockets[1]?.lose(1001, JSON.stringify({ redirect: "ws://other.example/ws" }));
+  await clock.advance(5_000);
+  expect(String(node.sockets[2]?.url)).toBe("ws://other.example/ws?token=secret");
+  client.close();
+});
+
 const cutOff = (frame: Bytes): Bytes => frame.slice(0, -1);
 
 describe("when the node breaks the protocol", () => {
