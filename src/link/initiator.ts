@@ -34,6 +34,8 @@ export interface HandshakeLink {
    */
   readonly paths: readonly (Path | undefined)[];
   openSpace(options: PacketSpaceOptions): PacketSpace;
+  /** Ends the session, if there is one, because the peer with this `incarnation` does not have it. */
+  disowned(incarnation: string): void;
   /** Starts or resumes the session. Called when both sides have proven their identity. */
   commit(agreement: Agreement, space: PacketSpace): void;
   /** Called when a handshake that this node started has failed. */
@@ -171,6 +173,9 @@ export class Initiator {
     if (this.#attempt !== attempt) return;
     const { session } = this.#link;
     if (reply.resumed && session?.id !== reply.sessionId) return this.start();
+    // The peer starts the new session before this node does. If the old one lasted until then, both nodes would
+    // count as connected, while this node still used what it had learned in the old session.
+    if (!reply.resumed) this.#link.disowned(reply.incarnation);
     const confirm: Confirm = {
       kind: "confirm",
       from: hello.from,

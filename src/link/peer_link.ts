@@ -216,6 +216,10 @@ export class PeerLink implements HandshakeLink, SessionLink {
     );
   }
 
+  disowned(incarnation: string): void {
+    this.end(this.#session?.incarnation === incarnation ? "session-unknown" : "restarted");
+  }
+
   commit(agreement: Agreement, space: PacketSpace): void {
     // The peer's goodbye may arrive while this node is still verifying the peer's `confirm` message.
     if (agreement.incarnation === this.#stoppedIncarnation) return space.close();
@@ -225,7 +229,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
       return this.#retryIn(0);
     }
     if (!agreement.resumed) {
-      this.end(this.#session?.incarnation === agreement.incarnation ? "session-unknown" : "restarted");
+      this.disowned(agreement.incarnation);
       // `end()` has called each service's `down()`, and a service may have stopped the links.
       if (this.#stopped) return space.close();
     }

@@ -1555,6 +1555,31 @@ describe("a node that does not answer", () => {
     expect(missed(alice.received)).toBeGreaterThan(0);
     expect(missed(bob.received)).toBe(0);
   });
+
+  test.each([["a", "b"], ["b", "a"]])(
+    "if only one node has timed the other out, no publication is lost once both are up again (%s to %s)",
+    async (from, to) => {
+      const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+      const [publisher, receiver] = [await sim.node(from), await sim.node(to)];
+      await sim.whole();
+      sim.hub.block(from, to);
+      await sim.clock.runUntil(() => receiver.events.includes(`down ${from} timeout`));
+      const alice = receiver.connect("alice");
+      await sim.settle(receiver.cluster.channel("news").add("alice"));
+      await sim.clock.advance(3_000);
+      const { promise: published, resolve } = Promise.withResolvers<unknown>();
+      const publishIfUp = (): void => {
+        if (![publisher, receiver].every(({ events }) => events.at(-1)?.startsWith("up"))) return;
+        resolve(publisher.cluster.channel("news").publish("hi"));
+      };
+      for (const { cluster } of [publisher, receiver]) cluster.on("nodeup", publishIfUp);
+      expect(publisher.events).toEqual([`up ${to}`]);
+      sim.hub.heal();
+      expect(await sim.settle(published)).toEqual({ connections: 1, unknown: 0 });
+      expect(alice.received).toEqual(["hi"]);
+      await sim.stop();
+    },
+  );
 });
 
 describe("a client that moves to another node with the same connectionId", () => {
