@@ -16,7 +16,7 @@ export interface RoomNodeJob {
   readonly nodeId: string;
   readonly port: number;
   readonly nodes: readonly string[];
-  /** The path of the log file. It has lines such as `<time> up <nodeId>` and `<time> down <nodeId>`. */
+  /** The path of the log file. It has lines such as `<time> up <nodeId>` and `<time> down <nodeId> <reason>`. */
   readonly log: string;
   readonly transport: WaySettings;
   readonly cutMs: number;
@@ -67,12 +67,13 @@ const cluster = createCluster({
   raft: false,
 });
 cluster.on("nodeup", (event) => note(`up ${event.nodeId}`));
-cluster.on("nodedown", (event) => note(`down ${event.nodeId}`));
+cluster.on("nodedown", (event) => note(`down ${event.nodeId} ${event.reason}`));
 const listener = await serve(cluster, { port: job.port });
 await cluster.start();
 process.stdout.write("ready\n");
 
 process.on("SIGUSR2", () => {
+  note(`cut ${job.cutMs}`);
   isCut = true;
   setTimeout(() => void (isCut = false), job.cutMs);
 });

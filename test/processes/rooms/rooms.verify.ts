@@ -50,6 +50,10 @@ class RoomNode {
     return `ws://127.0.0.1:${this.port}/ws`;
   }
 
+  get log(): string {
+    return readFileSync(this.#job.log, { encoding: "utf8", flag: "a+" });
+  }
+
   async start(): Promise<void> {
     const [command, args] = commandFor(this.runtime, `${ROOT}/test/processes/rooms/room_node.ts`);
     const cutMs = this.runs.length % 2 === 0 ? CUT_MS.short : CUT_MS.long;
@@ -77,7 +81,7 @@ class RoomNode {
   /** Returns the intervals during which this node was connected to the node `other`. */
   sight(other: string): { from: number; to: number }[] {
     const times: { from: number; to: number }[] = [];
-    const events = readFileSync(this.#job.log, "utf8").split("\n").map((line) => line.split(" "));
+    const events = this.log.split("\n").map((line) => line.split(" "));
     for (const [time, event, nodeId] of events) {
       if (nodeId !== other) continue;
       const latest = times.at(-1);
@@ -175,6 +179,10 @@ async function hold(transport: WaySettings, seed: number): Promise<Record<string
     await until("all nodes to know the same members", agree, 60_000);
     await sleep(systemClock, ARRIVAL_MS);
     return check(nodes, listeners, publishers);
+  } catch (thrown) {
+    // The timing of a run cannot be repeated, so the logs are the only evidence.
+    for (const { runtime, log } of nodes) console.error(`The log of node ${runtime}:\n${log}`);
+    throw thrown;
   } finally {
     await publishers.stop();
     await Promise.all(listeners.map((listener) => listener.stop()));
