@@ -153,7 +153,7 @@ export function servable(
     logger,
     turnAway: (endpoint, ownId, requestUrl) => cluster.turnAway(endpoint, ownId, requestUrl),
     makeRoomForClient: () => cluster.makeRoomForClient(),
-    clientFrame: (connectionId, frame) => cluster.clientFrame(connectionId, frame),
+    clientFrame: (connectionId, sink, frame) => cluster.clientFrame(connectionId, sink, frame),
     reply: (connectionId, sink, frame, isDelayed) => cluster.reply(connectionId, sink, frame, isDelayed),
     replies: new Replies(clock),
     handling: (handled) => cluster.handling(handled),

@@ -430,10 +430,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return this.#parts.outboxes.memory.makeRoomForClient();
   }
 
-  /** Handles a frame from an SDK client: a ping, a reply, or feedback about a stream. Throws `malformed`. */
-  clientFrame(connectionId: string, frame: Bytes): void {
+  /** See `Serving.clientFrame`. */
+  clientFrame(connectionId: string, sink: ConnectionSink, frame: Bytes): void {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
-    if (outbox === undefined) return;
+    if (outbox?.sink !== sink) return;
     const reply = frame[0] === KIND.reply ? decodeFromClient(frame) : undefined;
     if (reply?.kind === "reply") return this.#parts.router.replied(outbox, reply);
     if (!isPing(frame)) return this.#streams.clientFrame(outbox, frame);

@@ -340,7 +340,7 @@ class Client implements ConnectionSink {
       const frame = data[0] === KIND.request ? decodeFromClient(data) : undefined;
       if (frame?.kind === "request") return this.#accepts(frame.data) ? this.#request(frame) : undefined;
       checkErrorLength(data);
-      this.#cluster.serving.clientFrame(this.#connectionId, data);
+      this.#cluster.serving.clientFrame(this.#connectionId, this, data);
     } catch (thrown) {
       this.#cluster.serving.countRejection("bad-request");
       this.#socket.close(CLOSE.protocolError, reasonOf(thrown));

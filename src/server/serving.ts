@@ -49,8 +49,13 @@ export interface Serving {
    * Returns whether another client fits within `clientBytesMax`. May disconnect slow clients to make room.
    */
   makeRoomForClient(): boolean;
-  /** Handles a stream frame from an SDK client. @throws FlotillaError `malformed` */
-  clientFrame(connectionId: string, frame: Bytes): void;
+  /**
+   * Handles a ping, a reply or a stream frame from an SDK client. Ignores the frame if `sink` is no longer the
+   * connection's socket.
+   *
+   * @throws FlotillaError `malformed`
+   */
+  clientFrame(connectionId: string, sink: ConnectionSink, frame: Bytes): void;
   /**
    * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
    * is not moved to another node. Resolves when the reply was sent or the client has disconnected. If the

@@ -216,10 +216,10 @@ describe("a node of the cluster", () => {
     const sim = new SimCluster(7);
     const node = await sim.node("a");
     const sink = node.connect("alice");
-    node.cluster.clientFrame("alice", encodePing());
+    node.cluster.clientFrame("alice", sink, encodePing());
     expect(sink.received).toEqual([encodePong()]);
     sink.bytesPerMs = 0;
-    for (let ping = 0; ping < 3; ping++) node.cluster.clientFrame("alice", encodePing());
+    for (let ping = 0; ping < 3; ping++) node.cluster.clientFrame("alice", sink, encodePing());
     expect(sink.bufferedBytes).toBe(1);
     await sim.stop();
   });
@@ -229,7 +229,7 @@ describe("a node of the cluster", () => {
     const node = await sim.node("a");
     const sink = node.connectSdk("alice");
     await sim.settle(node.cluster.drain({ force: true }));
-    node.cluster.clientFrame("alice", encodePing());
+    node.cluster.clientFrame("alice", sink, encodePing());
     expect(sink.received).toEqual([encodeGoodbye(null), encodePong()]);
     await sim.stop();
   });

@@ -1,7 +1,7 @@
 /** Tests client limits, and how the server determines a client's address. */
 import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
-import { encodeCredit, encodeMessage, SUBPROTOCOL } from "../../src/client_protocol.ts";
+import { encodeCredit, encodeMessage, encodePing, SUBPROTOCOL } from "../../src/client_protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/lib/close_codes.ts";
@@ -385,28 +385,52 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
-  describe("a shutdown handles the backlog", () => {
-    /** Starts a node that needs 2 ms for each message. No timer fires before `shutDown()`. */
-    async function slowNode() {
-      const handled: unknown[] = [];
-      const clock = new SimClock();
-      const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
-      const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
-        onMessage: (_id, text) => void handled.push(text),
+  /** Starts a node that needs 2 ms for each message. No timer fires before `shutDown()`. */
+  async function slowNode() {
+    const handled: unknown[] = [];
+    const clock = new SimClock();
+    const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
+    const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
+      onMessage: (_id, text) => void handled.push(text),
+    });
+    ends.push(() => node.listener.close());
+    /** Resolves with the messages that were handled before the shutdown ended. */
+    async function shutDown(): Promise<unknown[] | undefined> {
+      let handledAtEnd: unknown[] | undefined;
+      void node.cluster.shutdown().then(() => handledAtEnd = [...handled]);
+      await until("the node has stopped, and the client is gone", async () => {
+        await clock.advance(50);
+        return handledAtEnd !== undefined && handled.length === texts.length;
       });
-      ends.push(() => node.listener.close());
-      /** Resolves with the messages that were handled before the shutdown ended. */
-      async function shutDown(): Promise<unknown[] | undefined> {
-        let handledAtEnd: unknown[] | undefined;
-        void node.cluster.shutdown().then(() => handledAtEnd = [...handled]);
-        await until("the node has stopped, and the client is gone", async () => {
-          await clock.advance(50);
-          return handledAtEnd !== undefined && handled.length === texts.length;
-        });
-        return handledAtEnd;
-      }
-      return { cluster: node.cluster, listener: node.listener, handled, shutDown };
+      return handledAtEnd;
     }
+    return { cluster: node.cluster, listener: node.listener, clock, handled, shutDown };
+  }
+
+  test("a ping in the backlog of a replaced SDK client is not answered on the newer connection", async () => {
+    const { cluster, listener, clock, handled, shutDown } = await slowNode();
+    const headers = { "sec-websocket-protocol": SUBPROTOCOL };
+    const older = await RawClient.connect(listener.port, "/ws?id=alice", headers);
+    ends.push(() => older.destroy());
+    await until("the server has answered", () => older.head !== "");
+    const ping = [0x82, 0x81, 0, 0, 0, 0, ...encodePing()];
+    const lastFrameAt = burst.lastIndexOf(0x81);
+    older.sendRaw(Uint8Array.from([...burst.slice(0, lastFrameAt), ...ping, ...burst.slice(lastFrameAt)]));
+    await until("messages have arrived", () => handled.length > 0);
+    const newer = await connect(listener, undefined, "/ws?id=alice");
+    await until("the backlog is handled", async () => {
+      await clock.advance(50);
+      return handled.length === texts.length;
+    });
+    await cluster.routeText("alice", "hello");
+    await until("a message has arrived", () => newer.frames.length > 0);
+    const [first] = newer.frames;
+    for (const client of [older, newer]) client.destroy();
+    await shutDown();
+    expect(first).toEqual({ opcode: OPCODE.text, payload: utf8("hello") });
+  });
+
+  describe("a shutdown handles the backlog", () => {
     const burstAndClose = Uint8Array.from([...burst, 0x88, 0x80, 0, 0, 0, 0]);
 
     test("of a client that has already disconnected", async () => {

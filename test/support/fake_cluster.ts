@@ -117,7 +117,7 @@ export class FakeCluster implements ServedCluster {
       logger: this.logger,
       makeRoomForClient: () => true,
       turnAway: () => this.goodbye ?? (this.running ? null : NOWHERE),
-      clientFrame: (connectionId, frame) => {
+      clientFrame: (connectionId, _sink, frame) => {
         if (this.failure !== undefined) throw this.failure;
         this.clientFrames.push({ connectionId, frame });
       },
