@@ -233,9 +233,14 @@ export class Client implements FlotillaClient {
       connection.close(CLOSE.normal, "onConnect failed");
       this.#requests.end(connection);
       if (end === undefined || this.#ended) throw thrown;
-      if (this.#isFinal(end, url)) this.#end(end);
-      else this.#followRedirect(end, url);
-      throw thrown;
+      if (!this.#isFinal(end, url)) {
+        this.#followRedirect(end, url);
+        throw thrown;
+      }
+      this.#end(end);
+      if (end.code !== CLOSE.unauthorized) throw thrown;
+      const problem = `the node has refused the client (${end.reason || end.code})`;
+      throw new FlotillaError("unauthorized", `cannot connect: ${problem}`, { cause: end });
     }
     return connection;
   }

@@ -391,6 +391,19 @@ test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
   },
 );
 
+test.each<[number, string]>([[4001, "unauthorized"], [1011, "node-lost"]])(
+  "if the node closes with %i while onConnect waits for a reply, connect() rejects with `%s`",
+  async (closeCode, code) => {
+    const node = new FakeNode();
+    const onConnect = ({ request }: NewConnection): unknown => {
+      const reply = request("sign in");
+      node.sockets[0]?.lose(closeCode, "go away");
+      return reply;
+    };
+    await expect(node.connect({ onConnect })).rejects.toMatchObject({ code });
+  },
+);
+
 test("a client emits `close` once if both sides close it while onConnect waits for a reply", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
