@@ -234,7 +234,7 @@ export class Client implements FlotillaClient {
       this.#requests.end(connection);
       if (end === undefined || this.#ended) throw thrown;
       if (!this.#isFinal(end, url)) {
-        this.#followRedirect(end, url);
+        this.#followRedirect(connection.heldRedirect() ?? end, url);
         throw thrown;
       }
       this.#end(end);

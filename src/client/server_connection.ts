@@ -118,6 +118,17 @@ export class ServerConnection implements StreamFeedback {
   }
 
   /**
+   * Returns the redirect in a `goodbye` that still waits for `start()`, if there is one.
+   *
+   * @throws FlotillaError `malformed`
+   */
+  heldRedirect(): ClientClose | undefined {
+    const data = this.#held.find((each): each is Bytes => each[0] === KIND.goodbye);
+    const frame = data && decodeToClient(data);
+    return frame?.kind === "goodbye" && frame.redirect ? { ...LEFT, redirect: frame.redirect } : undefined;
+  }
+
+  /**
    * Sends a text message or a frame. Returns false, and sends nothing, if the socket is not open or the node
    * is shutting down.
    */

@@ -432,6 +432,24 @@ test("a reconnecting client follows a redirect that arrives while onConnect wait
   client.close();
 });
 
+test.each<[number, string]>([[1001, '{"reconnect":true}'], [1006, ""]])(
+  "a reconnecting client follows a goodbye that arrives during onConnect, if the socket then closes with %i",
+  async (code, reason) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const onConnect = ({ request }: NewConnection): unknown =>
+      node.sockets.length === 2 && request("sign in");
+    const client = await node.connect({ clock, reconnect: true, onConnect });
+    client.reconnect();
+    await clock.advance(10);
+    node.sockets[1]?.say(encodeGoodbye("ws://other.example/ws"));
+    node.sockets[1]?.lose(code, reason);
+    await clock.advance(5_000);
+    expect(String(node.sockets[2]?.url)).toBe("ws://other.example/ws?token=secret");
+    client.close();
+  },
+);
+
 const cutOff = (frame: Bytes): Bytes => frame.slice(0, -1);
 
 describe("when the node breaks the protocol", () => {
