@@ -11,7 +11,7 @@ import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
-import type { ServerSocket } from "../../src/server/sockets/server_socket.ts";
+import { CLOSE_TIMEOUT_MS, type ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -278,7 +278,7 @@ describe("limits", () => {
       await until("messages have arrived", () => served.messages.length > 100);
       await fixture.roundTrip();
       expect(served.messages.length).toBeLessThan(300);
-      return { client, served, clock, advanceUntil, work };
+      return { client, served, clock, view, advanceUntil, work };
     }
 
     test("further messages wait for later turns, in order", async () => {
@@ -314,6 +314,16 @@ describe("limits", () => {
         expect(served.messages).toEqual(texts);
       },
     );
+
+    test("the waiting messages of a replaced client are handled even if it never answers the close frame", async () => {
+      const { served, clock, view, advanceUntil } = await flooded();
+      served.socket.close(CLOSE.replaced, "");
+      view.pause();
+      await clock.advance(CLOSE_TIMEOUT_MS);
+      view.resume();
+      await advanceUntil("the socket has closed", () => served.closes.length > 0);
+      expect(served.messages.length).toBe(texts.length);
+    });
 
     test("the waiting messages of a client are dropped when the server throws it out", async () => {
       const { served, advanceUntil } = await flooded(true);

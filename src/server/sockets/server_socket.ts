@@ -193,6 +193,10 @@ export class ServerSocket implements Socket {
     const { code, reason } = this.#backlog?.end ?? { code: ABNORMAL, reason: "" };
     // Calls the close handler in a microtask, because the handler must not run inside this call.
     queueMicrotask(() => this.#end(code, reason));
+    this.#terminateRaw();
+  }
+
+  #terminateRaw(): void {
     try {
       this.#raw.terminate();
     } catch (thrown) {
@@ -207,7 +211,11 @@ export class ServerSocket implements Socket {
   closing(): void {
     if (this.#state !== "open") return;
     this.#leave("closing");
-    this.#cut = this.#settings.clock.timer(CLOSE_TIMEOUT_MS, () => this.terminate());
+    this.#cut = this.#settings.clock.timer(CLOSE_TIMEOUT_MS, () => {
+      // Does not call `terminate()`, which would drop the backlog.
+      this.ended(ABNORMAL, "");
+      this.#terminateRaw();
+    });
   }
 
   /**
