@@ -375,6 +375,15 @@ export class Outbox implements Consumer {
   }
 
   /**
+   * Like `close()`, but also calls `close()` of a socket that is closing or closed already. Such a socket may still
+   * hold messages of the client, which it then drops.
+   */
+  expel(code: number, reason: string): void {
+    if (this.open || this.departing) this.close(code, reason);
+    else closeSink(this.sink, code, reason);
+  }
+
+  /**
    * Hands all queued messages to the socket and accepts no new ones. The client is expected to close the
    * socket.
    */

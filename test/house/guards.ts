@@ -396,6 +396,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a client that has lost the right `subscribe` is closed even if it renews its credentials faster than authorize answers",
   },
   {
+    harm: "a client that has disconnected keeps publishing from its backlog after user().close()",
+    file: "src/connection/outbox.ts",
+    guard: "else closeSink(this.sink, code, reason);",
+    instead: "",
+    testFile: "test/server/limits.test.ts",
+    testName: "if the user has disconnected",
+  },
+  {
     harm: "a client survives user().close() in an unfinished handshake",
     file: "src/channel/user_closer.ts",
     guard: "this.#recentCloses.add(userId, { code, reason });",

@@ -1,7 +1,16 @@
 /** Tests client limits, and how the server determines a client's address. */
 import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
-import { encodeCredit, encodeMessage, encodePing, SUBPROTOCOL } from "../../src/client_protocol.ts";
+import {
+  encodeCredit,
+  encodeMessage,
+  encodePing,
+  encodePublish,
+  encodeRequest,
+  SENDER_BYTES,
+  SUBPROTOCOL,
+  TOPIC,
+} from "../../src/client_protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/lib/close_codes.ts";
@@ -396,12 +405,13 @@ describe("limits", () => {
   });
 
   /** Starts a node that needs 2 ms for each message. No timer fires before `shutDown()`. */
-  async function slowNode() {
+  async function slowNode(options: Partial<ServeOptions> = {}) {
     const handled: unknown[] = [];
     const clock = new SimClock();
     const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
     const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
       onMessage: (_id, text) => void handled.push(text),
+      ...options,
     });
     ends.push(() => node.listener.close());
     /** Resolves with the messages that were handled before the shutdown ended. */
@@ -438,6 +448,47 @@ describe("limits", () => {
     for (const client of [older, newer]) client.destroy();
     await shutDown();
     expect(first).toEqual({ opcode: OPCODE.text, payload: utf8("hello") });
+  });
+
+  describe("the backlog of a banned user publishes nothing more", () => {
+    const sender = new Uint8Array(SENDER_BYTES);
+    const publications = texts.flatMap((text, number) => {
+      const data = encodePublish("room", text);
+      const frame = encodeRequest({ number, ageMs: 0, sender, topic: TOPIC.publish, data });
+      return [0x82, 0x80 | frame.byteLength, 0, 0, 0, 0, ...frame];
+    });
+
+    /** Lets a user send `publications` behind a burst, and disconnect. Resolves once the first are published. */
+    async function floodingUser() {
+      let isBanned = false;
+      const { cluster, listener, clock, handled } = await slowNode({
+        authenticate: () => ({ connectionId: "eve", userId: "eve" }),
+        authorize: () => !isBanned,
+      });
+      ends.push(() => cluster.shutdown({ force: true }));
+      cluster.channel("room").on("message", (text) => void handled.push(text));
+      const client = await RawClient.connect(listener.port, "/ws", { "sec-websocket-protocol": SUBPROTOCOL });
+      ends.push(() => client.destroy());
+      await until("the server has answered", () => client.head !== "");
+      client.sendRaw(Uint8Array.from([...burst, ...publications, 0x88, 0x80, 0, 0, 0, 0]));
+      await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
+      await clock.runUntil(() => handled.length > texts.length);
+      /** Bans the user, and resolves with the number of publications that follow. */
+      async function ban(): Promise<number> {
+        isBanned = true;
+        await cluster.user("eve").close(CLOSE.unauthorized);
+        const before = handled.length;
+        expect(before).toBeLessThan(2 * texts.length);
+        await clock.advance(1_000);
+        return handled.length - before;
+      }
+      return { listener, clock, ban };
+    }
+
+    test("if the user has disconnected", async () => {
+      const { ban } = await floodingUser();
+      expect(await ban()).toBe(0);
+    });
   });
 
   describe("a shutdown handles the backlog", () => {
