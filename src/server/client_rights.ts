@@ -63,7 +63,7 @@ export class ClientRights {
     this.#trim();
   }
 
-  /** Must be called when the client's socket has closed. Releases the client's part of `rightsBudget`. */
+  /** Must be called when the client's socket has closed. From then on, no rights are cached. */
   ended(): void {
     this.#hasEnded = true;
     this.#trim();
@@ -138,10 +138,8 @@ export class ClientRights {
   #trim(): void {
     const { rightsBudget } = this.#serving.channels;
     rightsBudget.give(this.#budgeted * RIGHT_BYTES);
-    const fitting = this.#hasEnded
-      ? 0
-      : Math.floor((rightsBudget.bytesMax - rightsBudget.used) / RIGHT_BYTES);
-    const kept = Math.min(this.#rights.size, RIGHTS_MAX, OWN_RIGHTS + fitting);
+    const fitting = Math.floor((rightsBudget.bytesMax - rightsBudget.used) / RIGHT_BYTES);
+    const kept = this.#hasEnded ? 0 : Math.min(this.#rights.size, RIGHTS_MAX, OWN_RIGHTS + fitting);
     this.#budgeted = Math.max(kept - OWN_RIGHTS, 0);
     rightsBudget.add(this.#budgeted * RIGHT_BYTES);
     while (this.#rights.size > kept) this.#rights.delete(this.#rights.keys().next().value as string);

@@ -319,6 +319,9 @@ class Client implements ConnectionSink {
 
   close(code: number, reason: string): void {
     this.#socket.close(code, reason);
+    // The backlog of a replaced client is still handled, but `remove()` and `user().close()` no longer find the
+    // client. So it must not keep its cached rights.
+    if (code === CLOSE.replaced && this.isPaused) this.#channels.ended();
     // If the process ended now, the client would lose its last messages and the close code. A leaving node
     // waits for SDK clients before it closes their sockets, so it waits again only for held-back messages.
     if (this.envelope !== undefined && !this.isPaused) return;

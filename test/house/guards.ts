@@ -404,6 +404,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "if the user has disconnected",
   },
   {
+    harm: "a replaced client keeps publishing from its backlog after it has lost its rights",
+    file: "src/server/clients.ts",
+    guard: "if (code === CLOSE.replaced && this.isPaused) this.#channels.ended();",
+    instead: "",
+    testFile: "test/server/limits.test.ts",
+    testName: "if a newer connection has replaced the user's connection",
+  },
+  {
     harm: "a client survives user().close() in an unfinished handshake",
     file: "src/channel/user_closer.ts",
     guard: "this.#recentCloses.add(userId, { code, reason });",

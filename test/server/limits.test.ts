@@ -489,6 +489,13 @@ describe("limits", () => {
       const { ban } = await floodingUser();
       expect(await ban()).toBe(0);
     });
+
+    test("if a newer connection has replaced the user's connection", async () => {
+      const { listener, clock, ban } = await floodingUser();
+      (await connect(listener)).destroy();
+      await clock.advance(2);
+      expect(await ban()).toBe(0);
+    });
   });
 
   describe("a shutdown handles the backlog", () => {
