@@ -391,6 +391,19 @@ test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
   },
 );
 
+test.each<[number, string]>([[4001, "unauthorized"], [1011, "node-lost"]])(
+  "if the node closes with %i while onConnect waits for a reply, connect() rejects with `%s`",
+  async (closeCode, code) => {
+    const node = new FakeNode();
+    const onConnect = ({ request }: NewConnection): unknown => {
+      const reply = request("sign in");
+      node.sockets[0]?.lose(closeCode, "go away");
+      return reply;
+    };
+    await expect(node.connect({ onConnect })).rejects.toMatchObject({ code });
+  },
+);
+
 test("a client emits `close` once if both sides close it while onConnect waits for a reply", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
@@ -418,6 +431,24 @@ test("a reconnecting client follows a redirect that arrives while onConnect wait
   expect(String(node.sockets[2]?.url)).toBe("ws://other.example/ws?token=secret");
   client.close();
 });
+
+test.each<[number, string]>([[1001, '{"reconnect":true}'], [1006, ""]])(
+  "a reconnecting client follows a goodbye that arrives during onConnect, if the socket then closes with %i",
+  async (code, reason) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const onConnect = ({ request }: NewConnection): unknown =>
+      node.sockets.length === 2 && request("sign in");
+    const client = await node.connect({ clock, reconnect: true, onConnect });
+    client.reconnect();
+    await clock.advance(10);
+    node.sockets[1]?.say(encodeGoodbye("ws://other.example/ws"));
+    node.sockets[1]?.lose(code, reason);
+    await clock.advance(5_000);
+    expect(String(node.sockets[2]?.url)).toBe("ws://other.example/ws?token=secret");
+    client.close();
+  },
+);
 
 const cutOff = (frame: Bytes): Bytes => frame.slice(0, -1);
 

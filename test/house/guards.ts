@@ -396,6 +396,22 @@ const PROTECTIONS: readonly Guard[] = [
       "a client that has lost the right `subscribe` is closed even if it renews its credentials faster than authorize answers",
   },
   {
+    harm: "a client that has disconnected keeps publishing from its backlog after user().close()",
+    file: "src/connection/outbox.ts",
+    guard: "else closeSink(this.sink, code, reason);",
+    instead: "",
+    testFile: "test/server/limits.test.ts",
+    testName: "if the user has disconnected",
+  },
+  {
+    harm: "a replaced client keeps publishing from its backlog after it has lost its rights",
+    file: "src/server/clients.ts",
+    guard: "if (code === CLOSE.replaced && this.isPaused) this.#channels.ended();",
+    instead: "",
+    testFile: "test/server/limits.test.ts",
+    testName: "if a newer connection has replaced the user's connection",
+  },
+  {
     harm: "a client survives user().close() in an unfinished handshake",
     file: "src/channel/user_closer.ts",
     guard: "this.#recentCloses.add(userId, { code, reason });",

@@ -1,7 +1,16 @@
 /** Tests client limits, and how the server determines a client's address. */
 import net from "node:net";
 import { afterEach, describe, expect, test } from "bun:test";
-import { encodeCredit, encodeMessage, SUBPROTOCOL } from "../../src/client_protocol.ts";
+import {
+  encodeCredit,
+  encodeMessage,
+  encodePing,
+  encodePublish,
+  encodeRequest,
+  SENDER_BYTES,
+  SUBPROTOCOL,
+  TOPIC,
+} from "../../src/client_protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/lib/close_codes.ts";
@@ -11,7 +20,7 @@ import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
-import type { ServerSocket } from "../../src/server/sockets/server_socket.ts";
+import { CLOSE_TIMEOUT_MS, type ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -278,7 +287,7 @@ describe("limits", () => {
       await until("messages have arrived", () => served.messages.length > 100);
       await fixture.roundTrip();
       expect(served.messages.length).toBeLessThan(300);
-      return { client, served, clock, advanceUntil, work };
+      return { client, served, clock, view, advanceUntil, work };
     }
 
     test("further messages wait for later turns, in order", async () => {
@@ -314,6 +323,16 @@ describe("limits", () => {
         expect(served.messages).toEqual(texts);
       },
     );
+
+    test("the waiting messages of a replaced client are handled even if it never answers the close frame", async () => {
+      const { served, clock, view, advanceUntil } = await flooded();
+      served.socket.close(CLOSE.replaced, "");
+      view.pause();
+      await clock.advance(CLOSE_TIMEOUT_MS);
+      view.resume();
+      await advanceUntil("the socket has closed", () => served.closes.length > 0);
+      expect(served.messages.length).toBe(texts.length);
+    });
 
     test("the waiting messages of a client are dropped when the server throws it out", async () => {
       const { served, advanceUntil } = await flooded(true);
@@ -385,28 +404,101 @@ describe("limits", () => {
     expect(handled).toEqual(["one", "two", "stopped"]);
   });
 
-  describe("a shutdown handles the backlog", () => {
-    /** Starts a node that needs 2 ms for each message. No timer fires before `shutDown()`. */
-    async function slowNode() {
-      const handled: unknown[] = [];
-      const clock = new SimClock();
-      const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
-      const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
-        onMessage: (_id, text) => void handled.push(text),
+  /** Starts a node that needs 2 ms for each message. No timer fires before `shutDown()`. */
+  async function slowNode(options: Partial<ServeOptions> = {}) {
+    const handled: unknown[] = [];
+    const clock = new SimClock();
+    const view = Object.assign(clock.view(), { now: () => clock.now() + handled.length * 2 });
+    const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock: view }, {
+      onMessage: (_id, text) => void handled.push(text),
+      ...options,
+    });
+    ends.push(() => node.listener.close());
+    /** Resolves with the messages that were handled before the shutdown ended. */
+    async function shutDown(): Promise<unknown[] | undefined> {
+      let handledAtEnd: unknown[] | undefined;
+      void node.cluster.shutdown().then(() => handledAtEnd = [...handled]);
+      await until("the node has stopped, and the client is gone", async () => {
+        await clock.advance(50);
+        return handledAtEnd !== undefined && handled.length === texts.length;
       });
-      ends.push(() => node.listener.close());
-      /** Resolves with the messages that were handled before the shutdown ended. */
-      async function shutDown(): Promise<unknown[] | undefined> {
-        let handledAtEnd: unknown[] | undefined;
-        void node.cluster.shutdown().then(() => handledAtEnd = [...handled]);
-        await until("the node has stopped, and the client is gone", async () => {
-          await clock.advance(50);
-          return handledAtEnd !== undefined && handled.length === texts.length;
-        });
-        return handledAtEnd;
-      }
-      return { cluster: node.cluster, listener: node.listener, handled, shutDown };
+      return handledAtEnd;
     }
+    return { cluster: node.cluster, listener: node.listener, clock, handled, shutDown };
+  }
+
+  test("a ping in the backlog of a replaced SDK client is not answered on the newer connection", async () => {
+    const { cluster, listener, clock, handled, shutDown } = await slowNode();
+    const headers = { "sec-websocket-protocol": SUBPROTOCOL };
+    const older = await RawClient.connect(listener.port, "/ws?id=alice", headers);
+    ends.push(() => older.destroy());
+    await until("the server has answered", () => older.head !== "");
+    const ping = [0x82, 0x81, 0, 0, 0, 0, ...encodePing()];
+    const lastFrameAt = burst.lastIndexOf(0x81);
+    older.sendRaw(Uint8Array.from([...burst.slice(0, lastFrameAt), ...ping, ...burst.slice(lastFrameAt)]));
+    await until("messages have arrived", () => handled.length > 0);
+    const newer = await connect(listener, undefined, "/ws?id=alice");
+    await until("the backlog is handled", async () => {
+      await clock.advance(50);
+      return handled.length === texts.length;
+    });
+    await cluster.routeText("alice", "hello");
+    await until("a message has arrived", () => newer.frames.length > 0);
+    const [first] = newer.frames;
+    for (const client of [older, newer]) client.destroy();
+    await shutDown();
+    expect(first).toEqual({ opcode: OPCODE.text, payload: utf8("hello") });
+  });
+
+  describe("the backlog of a banned user publishes nothing more", () => {
+    const sender = new Uint8Array(SENDER_BYTES);
+    const publications = texts.flatMap((text, number) => {
+      const data = encodePublish("room", text);
+      const frame = encodeRequest({ number, ageMs: 0, sender, topic: TOPIC.publish, data });
+      return [0x82, 0x80 | frame.byteLength, 0, 0, 0, 0, ...frame];
+    });
+
+    /** Lets a user send `publications` behind a burst, and disconnect. Resolves once the first are published. */
+    async function floodingUser() {
+      let isBanned = false;
+      const { cluster, listener, clock, handled } = await slowNode({
+        authenticate: () => ({ connectionId: "eve", userId: "eve" }),
+        authorize: () => !isBanned,
+      });
+      ends.push(() => cluster.shutdown({ force: true }));
+      cluster.channel("room").on("message", (text) => void handled.push(text));
+      const client = await RawClient.connect(listener.port, "/ws", { "sec-websocket-protocol": SUBPROTOCOL });
+      ends.push(() => client.destroy());
+      await until("the server has answered", () => client.head !== "");
+      client.sendRaw(Uint8Array.from([...burst, ...publications, 0x88, 0x80, 0, 0, 0, 0]));
+      await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
+      await clock.runUntil(() => handled.length > texts.length);
+      /** Bans the user, and resolves with the number of publications that follow. */
+      async function ban(): Promise<number> {
+        isBanned = true;
+        await cluster.user("eve").close(CLOSE.unauthorized);
+        const before = handled.length;
+        expect(before).toBeLessThan(2 * texts.length);
+        await clock.advance(1_000);
+        return handled.length - before;
+      }
+      return { listener, clock, ban };
+    }
+
+    test("if the user has disconnected", async () => {
+      const { ban } = await floodingUser();
+      expect(await ban()).toBe(0);
+    });
+
+    test("if a newer connection has replaced the user's connection", async () => {
+      const { listener, clock, ban } = await floodingUser();
+      (await connect(listener)).destroy();
+      await clock.advance(2);
+      expect(await ban()).toBe(0);
+    });
+  });
+
+  describe("a shutdown handles the backlog", () => {
     const burstAndClose = Uint8Array.from([...burst, 0x88, 0x80, 0, 0, 0, 0]);
 
     test("of a client that has already disconnected", async () => {
