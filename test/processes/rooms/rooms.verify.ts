@@ -181,8 +181,8 @@ async function hold(transport: WaySettings, seed: number): Promise<Record<string
     return check(nodes, listeners, publishers);
   } catch (thrown) {
     // The timing of a run cannot be repeated, so the logs are the only evidence.
-    for (const { runtime, log } of nodes) console.error(`The log of node ${runtime}:\n${log}`);
-    throw thrown;
+    const logs = nodes.map(({ runtime, log }) => `The log of node ${runtime}:\n${log}`);
+    throw new Error([String(thrown), ...logs].join("\n"), { cause: thrown });
   } finally {
     await publishers.stop();
     await Promise.all(listeners.map((listener) => listener.stop()));
