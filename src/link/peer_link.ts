@@ -369,7 +369,10 @@ export class PeerLink implements HandshakeLink, SessionLink {
   /** Handles a packet that has been verified to come from the peer. */
   #opened(space: PacketSpace, number: number, items: Bytes): void {
     const agreement = this.#initiator.settle(space);
-    if (agreement !== undefined) this.commit(agreement, space);
+    if (agreement !== undefined) {
+      this.#responder.overtake();
+      this.commit(agreement, space);
+    }
     const session = this.#session;
     if (session?.space !== space) return this.#node.dropped("unknown-session");
     this.#heard();

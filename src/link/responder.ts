@@ -43,6 +43,8 @@ interface PeerAttempt {
   } | undefined;
   /** Whether this node is verifying a `confirm` message of this attempt. */
   confirming: boolean;
+  /** Whether a handshake that this node started has completed since the hello arrived. */
+  overtaken: boolean;
   /**
    * The id of an earlier session in which the peer did not answer pings. Stored so that `#isTaken()` does not
    * repeat the pings.
@@ -76,6 +78,14 @@ export class Responder {
     this.#attempts = [];
   }
 
+  /**
+   * Must be called when a handshake that this node started has completed. The peer has then abandoned its earlier
+   * attempts, so their late `confirm` messages must not replace the session.
+   */
+  overtake(): void {
+    for (const attempt of this.#attempts) attempt.overtaken = true;
+  }
+
   async onHello(
     hello: Hello,
     helloCore: Bytes,
@@ -99,6 +109,7 @@ export class Responder {
       helloCore,
       answer: undefined,
       confirming: false,
+      overtaken: false,
       deadSessionId: undefined,
     };
     this.#attempts = [...this.#attempts.slice(1 - ATTEMPTS_MAX), attempt];
@@ -147,7 +158,8 @@ export class Responder {
       id !== attempt.id
     );
     const { reply, secrets } = answer;
-    if (reply.resumed && this.#link.session?.id !== reply.sessionId) {
+    // Refuses instead of ignoring the `confirm`, so that a peer that still waits can retry at once.
+    if (reply.resumed ? this.#link.session?.id !== reply.sessionId : attempt.overtaken) {
       return await this.#refuse(attempt, "session-unknown");
     }
     this.#initiator.cancel();

@@ -104,29 +104,36 @@ describe("handshakes", () => {
     },
   );
 
-  test("two nodes end up with one session even if each has confirmed a different handshake", async () => {
-    const sim = new SimLinks(9, { faults: { latencyMs: 20 }, hints: false });
-    const [a, b] = [sim.node("a"), sim.node("b")];
-    let fromA = 0;
-    sim.hub.tap(({ from, to, packet }) => {
-      if (packet[0] === PACKET.announce) return false;
-      if (packet[0] !== PACKET.handshake) return true;
-      // Injects an `announce` packet from node b just after node a has answered b's hello. The packet makes
-      // node a send a hello of its own.
-      if (from === "a" && fromA++ === 0) sim.hub.inject("b", "a", Uint8Array.of(PACKET.announce));
-      // Delays node b's `confirm` messages, which are the shortest handshake messages.
-      if (from !== "b" || packet.byteLength > CONFIRM_BYTES_MAX) return true;
-      const confirm = packet.slice();
-      sim.clock.timer(55, () => sim.hub.inject(from, to, confirm));
-      return false;
-    });
-    await sim.start(a, b);
-    sim.hub.inject("a", "b", Uint8Array.of(PACKET.announce));
-    await sim.clock.advance(6_000);
-    expect({ up: [a.count("up"), b.count("up")], down: a.count("down") + b.count("down"), met: met([a, b]) })
-      .toEqual({ up: [1, 1], down: 0, met: true });
-    await sim.stop();
-  });
+  test.each([55, 500])(
+    "two nodes get one session if each has confirmed a different handshake, and one confirm is %i ms late",
+    async (lateMs) => {
+      const sim = new SimLinks(9, { faults: { latencyMs: 20 }, hints: false });
+      const [a, b] = [sim.node("a"), sim.node("b")];
+      let fromA = 0;
+      sim.hub.tap(({ from, to, packet }) => {
+        if (packet[0] === PACKET.announce) return false;
+        if (packet[0] !== PACKET.handshake) return true;
+        // Injects an `announce` packet from node b just after node a has answered b's hello. The packet makes
+        // node a send a hello of its own.
+        if (from === "a" && fromA++ === 0) sim.hub.inject("b", "a", Uint8Array.of(PACKET.announce));
+        // Delays node b's `confirm` messages, which are the shortest handshake messages.
+        if (from !== "b" || packet.byteLength > CONFIRM_BYTES_MAX) return true;
+        const confirm = packet.slice();
+        sim.clock.timer(lateMs, () => sim.hub.inject(from, to, confirm));
+        return false;
+      });
+      await sim.start(a, b);
+      sim.hub.inject("a", "b", Uint8Array.of(PACKET.announce));
+      await sim.clock.advance(6_000);
+      expect({
+        up: [a.count("up"), b.count("up")],
+        down: a.count("down") + b.count("down"),
+        met: met([a, b]),
+      })
+        .toEqual({ up: [1, 1], down: 0, met: true });
+      await sim.stop();
+    },
+  );
 
   test("two nodes soon complete a handshake, even if `announce` packets keep arriving", async () => {
     const sim = new SimLinks(8, { faults: { latencyMs: 5 }, hints: false });
