@@ -2,7 +2,7 @@
  * Checks the guarantees of channels in a simulated cluster, with partitions, broken paths, crashes, and
  * members that come and go:
  * - A publication reaches every subscriber that stays connected, provided that the publisher's node and the
- *   subscriber's node see each other as up. This is not checked if `publish` reports that a node did not
+ *   subscriber's node see each other as up or suspect. This is not checked if `publish` reports that a node did not
  *   answer (`unknown`).
  * - No subscriber gets a publication twice. The publications of one node arrive in order.
  * - `publish` never reports more `connections` than got the message.
@@ -44,7 +44,9 @@ class World {
   #lastConnection = 0;
 
   constructor(seed: number) {
-    this.sim = new SimCluster(seed);
+    // Every other network is like a broker: it loses packets instead of holding them back.
+    const faults = { latencyMs: 2, lossProbability: 0.02 };
+    this.sim = new SimCluster(seed, seed % 2 === 0 ? { faults } : {});
     const random = seededRandom(seed);
     this.below = (limit) => randomBelow(random, limit);
   }
@@ -55,13 +57,16 @@ class World {
 
   async start(nodeId: string): Promise<void> {
     const channels = { "room:*": { presence: true } };
-    this.nodes.set(nodeId, await this.sim.node(nodeId, { channels }));
+    const node = await this.sim.node(nodeId, { channels });
+    this.nodes.set(nodeId, node);
+    // A node is most likely to have outdated claims while a session begins.
+    node.cluster.on("nodeup", () => this.publishEverywhere());
   }
 
   sees(one: SimClusterNode, other: SimClusterNode): boolean {
     if (one === other) return true;
     return one.cluster.view().nodes.some(({ nodeId, status }) =>
-      nodeId === other.cluster.nodeId && status === "up"
+      nodeId === other.cluster.nodeId && status !== "down"
     );
   }
 
@@ -89,17 +94,23 @@ class World {
     this.pending.push(check().catch(() => undefined));
   }
 
-  connect(node: SimClusterNode): void {
+  publishEverywhere(): void {
+    for (const node of this.nodes.values()) for (const name of CHANNELS) this.publish(node, name);
+  }
+
+  connect(node: SimClusterNode): Subscriber {
     const connectionId = `client ${++this.#lastConnection}`;
     const sink = node.connect(connectionId);
-    this.subscribers.push({
+    const subscriber: Subscriber = {
       connectionId,
       node,
       sink,
       channels: new Map(),
       connected: true,
       calls: Promise.resolve(),
-    });
+    };
+    this.subscribers.push(subscriber);
+    return subscriber;
   }
 
   subscribe(subscriber: Subscriber, from: SimClusterNode, name: string): void {
@@ -128,6 +139,16 @@ class World {
     await this.start(nodeId);
   }
 
+  /** Makes `node` time out its peers while they still hear it. A new client subscribes there in the meantime. */
+  async timeOutPeers(node: SimClusterNode, name: string): Promise<void> {
+    for (const from of NODE_IDS) this.sim.hub.block(from, node.cluster.nodeId);
+    await this.sim.clock.advance(5_000);
+    this.subscribe(this.connect(node), node, name);
+    await this.sim.clock.advance(2_000);
+    this.sim.hub.heal();
+    await this.sim.whole();
+  }
+
   async step(): Promise<void> {
     const node = this.pick([...this.nodes.values()]) as SimClusterNode;
     const subscriber = this.pick(this.subscribers.filter(({ connected }) => connected));
@@ -142,6 +163,7 @@ class World {
     else if (dice < 82) this.sim.hub.partition([[node.cluster.nodeId]], { cut: this.below(2) === 0 });
     else if (dice < 85) this.sim.hub.heal();
     else if (dice < 86) await this.restart(node.cluster.nodeId);
+    else if (dice < 87) await this.timeOutPeers(node, name);
     else await this.sim.clock.advance(this.pick([0, 1, 5, 50, 1_500]) as number);
   }
 
@@ -180,6 +202,8 @@ test("channels keep their guarantees through partitions, crashes and changing me
     const world = new World(seed + round);
     for (const nodeId of NODE_IDS) await world.start(nodeId);
     await world.sim.whole();
+    // Outdated claims only matter for the first subscriber on a node, so this comes while the channels are empty.
+    await world.timeOutPeers(world.pick([...world.nodes.values()]) as SimClusterNode, "plain");
     for (let step = 0; step < STEPS; step++) await world.step();
     world.sim.hub.heal();
     await world.sim.clock.advance(30_000);
