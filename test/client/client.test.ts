@@ -369,14 +369,19 @@ test.each<[string, string, () => Promise<void>]>([
   expect(node.sockets[0]?.closedWith).toEqual({ code: 1000, reason: "onConnect failed" });
 });
 
+/** Connects a client whose `onConnect` waits for a reply on the second connection. */
+async function signingInAfterReconnect() {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
+  const client = await node.connect({ clock, reconnect: true, onConnect });
+  return { clock, node, client };
+}
+
 test.each<[number, number]>([[1000, 2], [4001, 2], [4409, 2], [1011, 3]])(
   "if the node closes with %i while onConnect waits for a reply, a reconnecting client opens %i sockets in all",
   async (code, sockets) => {
-    const clock = new SimClock();
-    const node = new FakeNode();
-    const onConnect = ({ request }: NewConnection): unknown =>
-      node.sockets.length === 2 && request("sign in");
-    const client = await node.connect({ clock, reconnect: true, onConnect });
+    const { clock, node, client } = await signingInAfterReconnect();
     const closes: unknown[] = [];
     client.on("close", (close) => void closes.push(close));
     client.reconnect();
@@ -405,10 +410,7 @@ test.each<[number, string]>([[4001, "unauthorized"], [1011, "node-lost"]])(
 );
 
 test("a client emits `close` once if both sides close it while onConnect waits for a reply", async () => {
-  const clock = new SimClock();
-  const node = new FakeNode();
-  const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
-  const client = await node.connect({ clock, reconnect: true, onConnect });
+  const { clock, node, client } = await signingInAfterReconnect();
   const codes: number[] = [];
   client.on("close", ({ code }) => void codes.push(code));
   client.reconnect();
@@ -420,10 +422,7 @@ test("a client emits `close` once if both sides close it while onConnect waits f
 });
 
 test("a reconnecting client follows a redirect that arrives while onConnect waits for a reply", async () => {
-  const clock = new SimClock();
-  const node = new FakeNode();
-  const onConnect = ({ request }: NewConnection): unknown => node.sockets.length === 2 && request("sign in");
-  const client = await node.connect({ clock, reconnect: true, onConnect });
+  const { clock, node, client } = await signingInAfterReconnect();
   client.reconnect();
   await clock.advance(10);
   node.sockets[1]?.lose(1001, JSON.stringify({ redirect: "ws://other.example/ws" }));
@@ -435,11 +434,7 @@ test("a reconnecting client follows a redirect that arrives while onConnect wait
 test.each<[number, string]>([[1001, '{"reconnect":true}'], [1006, ""]])(
   "a reconnecting client follows a goodbye that arrives during onConnect, if the socket then closes with %i",
   async (code, reason) => {
-    const clock = new SimClock();
-    const node = new FakeNode();
-    const onConnect = ({ request }: NewConnection): unknown =>
-      node.sockets.length === 2 && request("sign in");
-    const client = await node.connect({ clock, reconnect: true, onConnect });
+    const { clock, node, client } = await signingInAfterReconnect();
     client.reconnect();
     await clock.advance(10);
     node.sockets[1]?.say(encodeGoodbye("ws://other.example/ws"));

@@ -20,6 +20,22 @@ const LIMIT_MS = scale(20_000, 300_000);
  */
 const CONFIRM_BYTES_MAX = 110;
 
+type SimNode = ReturnType<SimLinks["node"]>;
+
+/** Starts both nodes, makes node b send a hello, and expects that they get one session and keep it. */
+async function expectOneSession(sim: SimLinks, a: SimNode, b: SimNode): Promise<void> {
+  await sim.start(a, b);
+  sim.hub.inject("a", "b", Uint8Array.of(PACKET.announce));
+  await sim.clock.advance(6_000);
+  expect({
+    up: [a.count("up"), b.count("up")],
+    down: a.count("down") + b.count("down"),
+    met: met([a, b]),
+  })
+    .toEqual({ up: [1, 1], down: 0, met: true });
+  await sim.stop();
+}
+
 describe("handshakes", () => {
   test(
     "handshakes between two nodes lead to one session at each node, no matter when each node starts",
@@ -91,16 +107,7 @@ describe("handshakes", () => {
         sim.clock.timer(lateMs, () => sim.hub.inject("b", "a", Uint8Array.of(PACKET.announce)));
         return true;
       });
-      await sim.start(a, b);
-      sim.hub.inject("a", "b", Uint8Array.of(PACKET.announce));
-      await sim.clock.advance(6_000);
-      expect({
-        up: [a.count("up"), b.count("up")],
-        down: a.count("down") + b.count("down"),
-        met: met([a, b]),
-      })
-        .toEqual({ up: [1, 1], down: 0, met: true });
-      await sim.stop();
+      await expectOneSession(sim, a, b);
     },
   );
 
@@ -122,16 +129,7 @@ describe("handshakes", () => {
         sim.clock.timer(lateMs, () => sim.hub.inject(from, to, confirm));
         return false;
       });
-      await sim.start(a, b);
-      sim.hub.inject("a", "b", Uint8Array.of(PACKET.announce));
-      await sim.clock.advance(6_000);
-      expect({
-        up: [a.count("up"), b.count("up")],
-        down: a.count("down") + b.count("down"),
-        met: met([a, b]),
-      })
-        .toEqual({ up: [1, 1], down: 0, met: true });
-      await sim.stop();
+      await expectOneSession(sim, a, b);
     },
   );
 
