@@ -238,7 +238,7 @@ export class Audiences {
     return true;
   }
 
-  /** Whether the current owner of `connectionId` on this node belongs to the audience. */
+  /** Whether the local connection that now has this `connectionId` belongs to the audience. */
   includes(audience: string, connectionId: string): boolean {
     const outbox = this.#directory.localConnection(connectionId)?.outbox;
     return outbox !== undefined && this.#subscriptions.get(audience, outbox) !== undefined;

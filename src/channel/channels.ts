@@ -51,7 +51,7 @@ const TURN_SUBSCRIPTIONS = 100;
  * split across turns.
  */
 const TURN_LEAVES = 10_000;
-/** `paceOpen()` admits connections until they have this many subscriptions in total, in each turn. */
+/** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
 
 export interface ChannelsContext {

@@ -73,7 +73,7 @@ export class Feeds {
   /** The total size of all events so far, in bytes. */
   #nodeOffset = 0;
 
-  /** `nodeLagBytesMax` is like `LAG_BYTES_MAX`, but counts the events of all channels. It is never lower. */
+  /** `nodeLagBytesMax` limits the pending events of all channels together. `LAG_BYTES_MAX` is its minimum. */
   constructor(clock: Clock, send: Send, nodeLagBytesMax: number) {
     this.#jobs = new PacedJobs(clock, TURN_FRAMES);
     this.#send = send;

@@ -28,7 +28,7 @@ export class PacedJobs {
     this.#work();
   }
 
-  /** Resolves in the first turn that has budget left, and adds `cost` to the work of that turn. */
+  /** Waits for a turn that has budget left, and deducts `cost` from that budget. */
   spend(cost: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     function* job(): Job {

@@ -173,8 +173,8 @@ export class Initiator {
     if (this.#attempt !== attempt) return;
     const { session } = this.#link;
     if (reply.resumed && session?.id !== reply.sessionId) return this.start();
-    // The peer starts the new session before this node does. If the old one lasted until then, both nodes would
-    // count as connected, while this node still used what it had learned in the old session.
+    // Ends the old session now, because the peer starts the new one as soon as it gets `confirm`. Otherwise both
+    // nodes would be up, and this node would still use the peer's outdated claims.
     if (!reply.resumed) this.#link.disowned(reply.incarnation);
     const confirm: Confirm = {
       kind: "confirm",

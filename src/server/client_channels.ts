@@ -70,7 +70,7 @@ export class ClientChannels {
    * memory.
    */
   #publishChecks: Map<string, Promise<unknown>> | undefined;
-  /** By channel. Created on first use. */
+  /** The pending member-list requests, by channel. Created on first use. */
   #listings: Map<string, Listings> | undefined;
   /**
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.

@@ -473,7 +473,7 @@ describe("limits", () => {
       client.sendRaw(Uint8Array.from([...burst, ...publications, 0x88, 0x80, 0, 0, 0, 0]));
       await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
       await clock.runUntil(() => handled.length > texts.length);
-      /** Bans the user, and resolves with the number of publications that follow. */
+      /** Bans the user, and resolves with the number of messages that the user publishes afterwards. */
       async function ban(): Promise<number> {
         isBanned = true;
         await cluster.user("eve").close(CLOSE.unauthorized);

@@ -173,7 +173,7 @@ export class ServerSocket implements Socket {
   }
 
   close(code: number, reason: string): void {
-    // Waiting messages count as unread, so a close drops them. They are kept if the client only changes its connection.
+    // Waiting messages count as unread, so a close drops them, unless the client is redirected or replaced.
     if (code !== CLOSE.leaving && code !== CLOSE.replaced) this.#backlog?.messages.clear();
     // Flushes first. A closing socket emits no `drain` event, so messages flushed later would never be
     // reported as sent.
