@@ -79,7 +79,7 @@ export class UserCloser {
   #closeHere({ userId, code, reason }: CloseRequest): number {
     this.#recentCloses.add(userId, { code, reason });
     const connections = [...this.#audiences.of(userAudience(userId))];
-    for (const { outbox } of connections) outbox.expel(code, reason);
+    for (const { outbox } of connections) outbox.close(code, reason);
     return connections.length;
   }
 

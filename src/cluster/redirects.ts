@@ -122,5 +122,5 @@ export class Redirects {
 }
 
 function closeDeparting({ outbox, reason }: Departing): void {
-  outbox.close(CLOSE.leaving, reason);
+  if (outbox.departing) outbox.close(CLOSE.leaving, reason);
 }

@@ -366,21 +366,14 @@ export class Outbox implements Consumer {
     return () => void listeners.delete(listener);
   }
 
-  /** Hands all queued messages to the socket and closes the socket. Accepts no new messages. Idempotent. */
+  /**
+   * Hands all queued messages to the socket and closes the socket. Accepts no new messages. Also calls `close()`
+   * of a socket that has closed already, so that the socket drops the client's messages that still wait.
+   */
   close(code: number, reason: string): void {
     this.finish();
-    if (this.#state !== "finished") return;
-    this.#state = "closing";
+    if (this.#state === "finished") this.#state = "closing";
     closeSink(this.sink, code, reason);
-  }
-
-  /**
-   * Like `close()`, but also calls `close()` of a socket that is closing or closed already. Such a socket may still
-   * hold messages of the client, which it then drops.
-   */
-  expel(code: number, reason: string): void {
-    if (this.open || this.departing) this.close(code, reason);
-    else closeSink(this.sink, code, reason);
   }
 
   /**

@@ -103,7 +103,7 @@ export class LocalDelivery implements Carrier {
   /** Closes one of this node's own connections. Returns false if this node does not have the connection. */
   close(handle: number, code: number, reason: string): boolean {
     const outbox = this.#outbox(handle);
-    outbox?.expel(code, reason);
+    outbox?.close(code, reason);
     return outbox !== undefined;
   }
 

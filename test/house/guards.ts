@@ -398,8 +398,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that has disconnected keeps publishing from its backlog after user().close()",
     file: "src/connection/outbox.ts",
-    guard: "else closeSink(this.sink, code, reason);",
-    instead: "",
+    guard: 'if (this.#state === "finished") this.#state = "closing";',
+    instead: 'if (this.#state !== "finished") return; this.#state = "closing";',
     testFile: "test/server/limits.test.ts",
     testName: "if the user has disconnected",
   },
