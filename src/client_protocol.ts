@@ -18,8 +18,8 @@
  *                                                        heartbeat while the node has paused reading
  *   renew      8                                         the client's authorization expires soon: the client
  *                                                        answers with a `renewal`
- *   long       9 | bytes u32                             a long message follows: the client extends its
- *                                                        heartbeat timeout to allow for the transfer
+ *   long       9 | bytes u32                             both ways: a long message follows. The client extends
+ *                                                        its heartbeat timeout, and a leaving node waits
  *   publication 10 | format u8 | time u48 | origin u48 | number u48 | channel | connectionId | userId | payload
  *                                                        a message to many clients: see `PublicationHead`.
  *                                                        Each string has a u16 length prefix. The last two are
@@ -118,8 +118,10 @@ export const CANCEL_REASON_BYTES_MAX = 1_024;
 const RENEWAL_BYTES_MAX = 16_384;
 /** The maximum size of a client's `reply` that contains an error, in bytes. */
 const ERROR_REPLY_BYTES_MAX = 4_096;
-/** If a message exceeds this many bytes, a `long` frame announces it first. */
+/** If a message to a client exceeds this many bytes, a `long` frame announces it first. */
 export const LONG_BYTES = 262_144;
+/** Like `LONG_BYTES`, for messages from a client. A leaving node waits only five seconds for shorter ones. */
+export const LONG_UPLOAD_BYTES = 32_768;
 /** The length of `Request.sender` in bytes. */
 export const SENDER_BYTES = 12;
 const END_BYTES = 15;
@@ -574,6 +576,11 @@ export function encodePing(): Bytes {
 /** Whether `frame` is a ping. Check this first, because `decodeFromClient` rejects pings. */
 export function isPing(frame: Bytes): boolean {
   return frame[0] === KIND.ping && frame.byteLength === 1;
+}
+
+/** Whether `frame` announces a long message. Check this first, because `decodeFromClient` rejects such frames. */
+export function isLong(frame: Bytes): boolean {
+  return frame[0] === KIND.long && frame.byteLength === LONG_FRAME_BYTES;
 }
 
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {

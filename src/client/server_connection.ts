@@ -3,9 +3,11 @@ import {
   encodeCancel,
   encodeCredit,
   encodeFinished,
+  encodeLong,
   encodeRenewal,
   encodeReply,
   KIND,
+  LONG_UPLOAD_BYTES,
   malformed,
   type ReplyData,
   type ToClient,
@@ -134,7 +136,12 @@ export class ServerConnection implements StreamFeedback {
    */
   send(data: string | Bytes): boolean {
     this.#hasSentMessages ||= typeof data === "string" || data[0] === KIND.message;
-    return !this.#leaving && this.#socket.send(data);
+    return !this.#leaving && this.#upload(data);
+  }
+
+  #upload(data: string | Bytes): boolean {
+    if (data.length > LONG_UPLOAD_BYTES) this.#socket.send(encodeLong(data.length));
+    return this.#socket.send(data);
   }
 
   /**
@@ -227,7 +234,7 @@ export class ServerConnection implements StreamFeedback {
       case "request":
         return void this.#events?.request(frame.topic, frame.data).then((reply) => {
           const refusal = reply instanceof FlotillaError ? undefined : this.refusal(reply);
-          this.#socket.send(encodeReply(frame.number, refusal ?? reply));
+          this.#upload(encodeReply(frame.number, refusal ?? reply));
         });
       case "reply":
         return this.replied(frame.number, frame.data);

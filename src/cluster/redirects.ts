@@ -113,8 +113,9 @@ export class Redirects {
    */
   #check(departing: Departing): void {
     const { outbox, deadline } = departing;
-    const { messagesIn, isPaused } = outbox.sink;
-    const isBusy = isPaused === true || outbox.openRequests > 0 || messagesIn !== departing.messagesIn;
+    const { messagesIn, isPaused = false, isUploading = false } = outbox.sink;
+    const isSending = isPaused || isUploading || messagesIn !== departing.messagesIn;
+    const isBusy = isSending || outbox.openRequests > 0;
     if (!outbox.departing) return;
     if (isBusy && this.#clock.now() < deadline) this.#await({ ...departing, messagesIn });
     else closeDeparting(departing);

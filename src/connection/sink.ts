@@ -26,6 +26,8 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    * socket open while this count grows.
    */
   readonly messagesIn?: number | undefined;
+  /** Whether an SDK client has announced a long message that has not arrived yet. */
+  readonly isUploading?: boolean | undefined;
   /**
    * Whether the server holds back the client's messages for now, because the client has sent too much or the node
    * is busy. Can still be true after the client has closed the socket.

@@ -6,6 +6,7 @@ import {
   encodeMessage,
   encodePong,
   encodeReply,
+  isLong,
   KIND,
   LONG_BYTES,
   replyOf,
@@ -266,6 +267,7 @@ class ClientEvents implements SocketEvents {
 class Client implements ConnectionSink {
   onDrain: (() => void) | undefined = undefined;
   messagesIn = 0;
+  isUploading = false;
   /** Undefined if the client's credentials do not expire. */
   expiry: Expiry | undefined = undefined;
   readonly envelope: ((message: Bytes) => Bytes) | undefined;
@@ -335,6 +337,8 @@ class Client implements ConnectionSink {
   /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
   received(data: string | Bytes): unknown {
     if (this.envelope === undefined) return this.#message(data);
+    this.isUploading = typeof data !== "string" && isLong(data);
+    if (this.isUploading) return;
     if (typeof data === "string" || data[0] === KIND.message) {
       const message = typeof data === "string" ? data : data.subarray(1);
       return this.#accepts(message) ? this.#message(message) : undefined;

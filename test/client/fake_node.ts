@@ -11,6 +11,7 @@ import {
   encodeOpen,
   encodePong,
   type FromClient,
+  isLong,
   isPing,
   type StreamHead,
   SUBPROTOCOL,
@@ -70,7 +71,7 @@ export class FakeSocket implements StandardWebSocket {
 
   send(data: string | Bytes): void {
     if (typeof data === "string") this.texts.push(data);
-    else if (!isPing(data)) this.frames.push(decodeFromClient(data.slice()));
+    else if (!isPing(data) && !isLong(data)) this.frames.push(decodeFromClient(data.slice()));
     else {
       this.pings++;
       if (this.answers) queueMicrotask(() => this.say(encodePong()));

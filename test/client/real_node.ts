@@ -7,6 +7,7 @@ import {
   encodeMessage,
   encodeOpen,
   type FromClient,
+  isLong,
   type StreamHead,
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
@@ -37,6 +38,7 @@ export class RealConnection implements SocketEvents {
 
   message(data: string | Bytes): void {
     if (typeof data === "string") return void this.socket.send(data);
+    if (isLong(data)) return;
     const frame = decodeFromClient(data);
     if (frame.kind === "message") return void this.socket.send(encodeMessage(frame.payload));
     this.frames.push(frame);
