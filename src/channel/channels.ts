@@ -395,14 +395,14 @@ export class Channels {
   /** Like `Channel.remove`, but does nothing if `sink` is no longer the connection's socket. */
   revoke(connectionId: string, sink: ConnectionSink, name: string): void {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    if (outbox?.sink === sink) this.#expel(outbox, name, "renewal");
+    if (outbox?.sink === sink) this.#removeAndNotify(outbox, name, "renewal");
   }
 
   /**
    * Removes a connection from a channel, and tells its sink (see `ConnectionSink.removedFrom`). Returns false if
    * the connection was not subscribed.
    */
-  #expel(outbox: Outbox, name: string, by: RemovedBy): boolean {
+  #removeAndNotify(outbox: Outbox, name: string, by: RemovedBy): boolean {
     const wasSubscribed = this.#leave(channelAudience(name), outbox, true);
     const wasWanted = outbox.sink.removedFrom?.(name, by) === true;
     if (outbox.sink.envelope !== undefined && (wasSubscribed || wasWanted)) {
@@ -494,7 +494,7 @@ export class Channels {
   #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
     if (outbox === undefined) throw noConnection(connectionId);
-    return this.#expel(outbox, name, "application");
+    return this.#removeAndNotify(outbox, name, "application");
   }
 
   /** Notifies every SDK client with a channel subscription that it may have missed publications. */

@@ -1,7 +1,7 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
 import { hasCode } from "../lib/errors.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
@@ -85,12 +85,12 @@ export class MemberLists {
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;
     const enqueue = (): Promise<string> =>
-      this.#paced(() => {
+      this.#encodings.call(() => {
         checkWanted();
         // Sends the pending `join` and `leave` events first, because the list already includes these changes.
         const events = this.#feeds.flush(name, sink);
         const text = JSON.stringify(presence?.members() ?? listed);
-        return { text, cost: text.length + events * EVENT_CHARACTERS };
+        return { result: text, cost: text.length + events * EVENT_CHARACTERS };
       });
     // All channels share one encoding queue. Each channel has at most one member list in that queue, so many
     // requests for one channel cannot starve the other channels.
@@ -111,22 +111,6 @@ export class MemberLists {
   async #listingInTurn(name: string): Promise<Member[]> {
     await this.#lastTexts.get(name)?.catch(() => {});
     return await this.#sharedListing(name);
-  }
-
-  /** Adds `encode` to the encoding queue, and resolves with the text that it returns. */
-  #paced(encode: () => { readonly text: string; readonly cost: number }): Promise<string> {
-    const { promise, resolve, reject } = Promise.withResolvers<string>();
-    function* job(): Job {
-      try {
-        const { text, cost } = encode();
-        resolve(text);
-        yield cost;
-      } catch (thrown) {
-        reject(thrown);
-      }
-    }
-    this.#encodings.run(job());
-    return promise;
   }
 
   /**

@@ -28,15 +28,28 @@ export class PacedJobs {
     this.#work();
   }
 
-  /** Waits for a turn that has budget left, and deducts `cost` from that budget. */
-  spend(cost: number): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
+  /**
+   * Calls `work` in a turn that has budget left, and deducts the `cost` that it returns from that budget. Resolves
+   * with its `result`, or rejects if it throws.
+   */
+  call<Result>(work: () => { readonly result: Result; readonly cost: number }): Promise<Result> {
+    const { promise, resolve, reject } = Promise.withResolvers<Result>();
     function* job(): Job {
-      resolve();
-      yield cost;
+      try {
+        const { result, cost } = work();
+        resolve(result);
+        yield cost;
+      } catch (thrown) {
+        reject(thrown);
+      }
     }
     this.run(job());
     return promise;
+  }
+
+  /** Waits for a turn that has budget left, and deducts `cost` from that budget. */
+  spend(cost: number): Promise<void> {
+    return this.call(() => ({ result: undefined, cost }));
   }
 
   /** If jobs are waiting, adds `cost` to the budget of the next turn. */
