@@ -229,20 +229,25 @@ export class Client implements FlotillaClient {
     try {
       await this.#introduce(connection, signal);
     } catch (thrown) {
-      const { end, url } = connection;
-      connection.close(CLOSE.normal, "onConnect failed");
-      this.#requests.end(connection);
-      if (end === undefined || this.#ended) throw thrown;
-      if (!this.#isFinal(end, url)) {
-        this.#followRedirect(connection.heldRedirect() ?? end, url);
-        throw thrown;
-      }
-      this.#end(end);
-      if (end.code !== CLOSE.unauthorized) throw thrown;
-      const problem = `the node has refused the client (${end.reason || end.code})`;
-      throw new FlotillaError("unauthorized", `cannot connect: ${problem}`, { cause: end });
+      throw this.#abandon(connection) ?? thrown;
     }
     return connection;
+  }
+
+  /**
+   * Closes a connection on which `onConnect` has failed. If the node closed it first, follows the node's redirect or
+   * ends this client. Returns an error if the node has refused the client.
+   */
+  #abandon(connection: ServerConnection): FlotillaError | undefined {
+    const { end, url } = connection;
+    connection.close(CLOSE.normal, "onConnect failed");
+    this.#requests.end(connection);
+    if (end === undefined || this.#ended) return;
+    if (!this.#isFinal(end, url)) return void this.#followRedirect(connection.heldRedirect() ?? end, url);
+    this.#end(end);
+    if (end.code !== CLOSE.unauthorized) return;
+    const problem = `the node has refused the client (${end.reason || end.code})`;
+    return new FlotillaError("unauthorized", `cannot connect: ${problem}`, { cause: end });
   }
 
   /** Calls `onConnect` and waits until it has finished. */
