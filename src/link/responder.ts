@@ -80,7 +80,7 @@ export class Responder {
 
   /**
    * Must be called when a handshake that this node started has completed. The peer has then abandoned its earlier
-   * attempts, so their late `confirm` messages must not replace the session.
+   * attempts, so their late `confirm` messages must replace neither the session nor its keys.
    */
   overtake(): void {
     for (const attempt of this.#attempts) attempt.overtaken = true;
@@ -162,6 +162,8 @@ export class Responder {
     if (reply.resumed ? this.#link.session?.id !== reply.sessionId : attempt.overtaken) {
       return await this.#refuse(attempt, "session-unknown");
     }
+    // Keeps the keys of this node's own handshake. Sends no refusal, because that could end the session.
+    if (attempt.overtaken) return;
     this.#initiator.cancel();
     const agreement = agree("responder", hello, reply, confirm, secrets, path);
     this.#link.commit(agreement, this.#link.openSpace(agreement.space));

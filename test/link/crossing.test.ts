@@ -133,6 +133,33 @@ describe("handshakes", () => {
     },
   );
 
+  test("a late confirm of an abandoned handshake does not interrupt a session that has been resumed", async () => {
+    const sim = new SimLinks(9, { faults: { latencyMs: 20 } });
+    const [a, b] = [sim.node("a"), sim.node("b")];
+    await sim.meet(a, b);
+    // Node b suspects node a, and starts a handshake.
+    sim.hub.block("a", "b");
+    await sim.clock.runUntil(() => b.count("suspect") === 1);
+    sim.hub.heal();
+    // Holds back b's `confirm`, and drops b's data until node a has started a handshake of its own.
+    let confirm: Bytes = new Uint8Array(0);
+    sim.hub.tap(({ from, packet }) => {
+      if (from !== "b") return true;
+      if (packet[0] !== PACKET.handshake) return b.links.stats().sessionsResumed > 0;
+      if (packet.byteLength > CONFIRM_BYTES_MAX) return true;
+      confirm = packet.slice();
+      return false;
+    });
+    await sim.clock.runUntil(() => a.links.stats().sessionsResumed === 1);
+    expect(confirm.byteLength).toBeGreaterThan(0);
+    sim.hub.inject("b", "a", confirm);
+    await sim.clock.advance(1);
+    a.links.session("b")?.send(MESSAGES, TEST_PORT, numbered(1));
+    await sim.clock.advance(100);
+    expect(b.frames().map(numberOf)).toEqual([1]);
+    await sim.stop();
+  });
+
   test("two nodes soon complete a handshake, even if `announce` packets keep arriving", async () => {
     const sim = new SimLinks(8, { faults: { latencyMs: 5 }, hints: false });
     const [a, b] = [sim.node("a"), sim.node("b")];
