@@ -21,7 +21,10 @@ export class Partitions {
   readonly #onHealed: () => void;
   /** The sessions that began after this node had joined the cluster. */
   readonly #lateSessions = new WeakSet<Session>();
-  /** Maps the nodeId of each lost peer to its incarnation (the id of its process). */
+  /**
+   * Maps the nodeId of each lost peer to its incarnation (the id of its process). The entry stays until the
+   * clients are warned, because the peer may stop before it has sent `ALREADY_JOINED` in a new session.
+   */
   readonly #unreachable = new Map<string, string>();
 
   constructor(onHealed: () => void) {
@@ -31,8 +34,7 @@ export class Partitions {
   /** Must be called when a session begins. `hasJoined` is whether this node has joined the cluster. */
   up(session: Session, hasJoined: boolean): void {
     const incarnation = this.#unreachable.get(session.nodeId) ?? session.incarnation;
-    this.#unreachable.delete(session.nodeId);
-    if (incarnation !== session.incarnation) this.#onHealed();
+    if (incarnation !== session.incarnation) this.#heal(session);
     if (!hasJoined) return;
     this.#lateSessions.add(session);
     session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(ALREADY_JOINED));
@@ -41,7 +43,7 @@ export class Partitions {
   /** Handles an `ALREADY_JOINED` frame. Returns false for any other frame. */
   frame(session: Session, frame: Uint8Array): boolean {
     if (frame[0] !== ALREADY_JOINED) return false;
-    if (this.#lateSessions.delete(session)) this.#onHealed();
+    if (this.#lateSessions.delete(session)) this.#heal(session);
     return true;
   }
 
@@ -50,5 +52,10 @@ export class Partitions {
     this.#unreachable.set(nodeId, incarnation);
     const [oldest = ""] = this.#unreachable.keys();
     if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
+  }
+
+  #heal({ nodeId }: Session): void {
+    this.#unreachable.delete(nodeId);
+    this.#onHealed();
   }
 }

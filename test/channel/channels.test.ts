@@ -1541,6 +1541,26 @@ describe("a node that does not answer", () => {
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
   });
 
+  test("SDK clients are warned of missed publications if the publishing node restarts just as a partition ends", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
+    const alice = receiver.connectSdk("alice");
+    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    sim.hub.partition([["a"], ["b"]]);
+    await sim.clock.advance(6_000);
+    const published = await sim.settle(publisher.cluster.channel("news").publish("hi"));
+    expect(published).toEqual({ connections: 0, unknown: 0 });
+    sim.hub.heal();
+    // Stops the publishing node when only the other node has completed the handshake.
+    await sim.clock.runUntil(() => receiver.events.at(-1) === "up a");
+    expect(publisher.events.at(-1)).toBe("down b timeout");
+    await sim.settle(publisher.cluster.shutdown());
+    await sim.node("a");
+    await sim.clock.advance(1_000);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+    await sim.stop();
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
