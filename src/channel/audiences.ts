@@ -173,7 +173,7 @@ export class Audiences {
 
   /**
    * Returns the nodes that have connections or listeners in an audience. Also returns the nodes whose
-   * subscriptions this node has not received yet, because they may have subscribers too.
+   * subscriptions this node is still receiving, because they may have subscribers too.
    */
   nodesOf(audience: string): string[] {
     const nodeIds = new Set(this.#subscriptionClaims.table.ownersOf(audience));

@@ -15,7 +15,7 @@ import { type Change, type Claim, encodeFrame, type OwnerState } from "./wire.ts
  */
 export class ClaimReceiver {
   readonly owner: Owner;
-  /** Whether a complete snapshot has been received. */
+  /** Whether the latest snapshot is complete. If it is not, the table may lack claims of the peer. */
   synced = false;
   readonly #session: Session;
   readonly #port: number;
@@ -72,10 +72,11 @@ export class ClaimReceiver {
   beginSnapshot(number: number): void {
     this.#number = number;
     this.#inSnapshot = true;
+    this.synced = false;
     this.#requested = false;
     this.#claims.table.renew(this.owner);
-    // The peer may abandon a snapshot and start a new one. The table keeps the claims from the abandoned
-    // snapshot until the new one is complete, so that no claim disappears in the meantime.
+    // The peer may abandon a snapshot and start a new one. The table keeps the claims from a few abandoned
+    // snapshots until the new one is complete, so that claims rarely disappear in the meantime.
     this.#claims.table.settle(this.owner, UNFINISHED_SNAPSHOTS_MAX);
     this.#claims.sweepLater();
   }

@@ -623,6 +623,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a slow member stays connected while another client joins and leaves the channel 10,000 times a second",
   },
   {
+    harm: "clients that change their channels quickly make other subscribers miss publications",
+    file: "src/replica/receiver.ts",
+    guard: "this.synced = false;",
+    instead: "",
+    testFile: "test/channel/audiences.test.ts",
+    testName: "a peer keeps getting publications while it starts its snapshot again and again",
+  },
+  {
     harm: "one client fills the tables of all nodes with subscriptions",
     file: "src/channel/audiences.ts",
     guard: "if (earlier === undefined && channels >= connectionChannelsMax) {",
