@@ -108,7 +108,7 @@ export class Audiences {
           const owner = this.#memberReplication.receiverOf(session)?.owner;
           if (owner !== undefined) this.#presence.nodeLost(owner, silentMs);
         }
-        if (reason !== "left") partitions.lost(session);
+        if (reason !== "left" || session.isCutShort) partitions.lost(session);
         this.#memberReplication.down(session);
       },
     });

@@ -47,7 +47,7 @@ export class Partitions {
     return true;
   }
 
-  /** Must be called when a session has ended for any other reason than the peer's orderly shutdown. */
+  /** Must be called when a session has ended, unless the peer has shut down after delivering everything. */
   lost({ nodeId, incarnation }: Session): void {
     this.#unreachable.set(nodeId, incarnation);
     const [oldest = ""] = this.#unreachable.keys();

@@ -29,6 +29,11 @@ export interface Session {
   readonly incarnation: string;
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
+  /**
+   * True if the peer has stopped without waiting until its messages lane was acknowledged. Its last frames may
+   * then be lost.
+   */
+  readonly isCutShort: boolean;
   /** Length of the longest frame that both nodes accept, in bytes. */
   readonly frameBytesMax: number;
   /**

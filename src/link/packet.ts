@@ -86,7 +86,8 @@ export interface PacketPlan {
   readonly ack: readonly NumberRange[] | undefined;
   readonly ping: boolean;
   /**
-   * If set, tells the peer that this node is stopping. The value is a reason code; so far, only 0 is used.
+   * If set, tells the peer that this node is stopping. The value is 1 if frames on its messages lane are
+   * unacknowledged, otherwise 0.
    */
   readonly end: number | undefined;
   readonly datagrams: readonly Datagram[];
@@ -99,7 +100,7 @@ export interface ItemHandler {
   ping(): void;
   datagram(port: number, payload: Bytes): void;
   fragment(fragment: Fragment): void;
-  end(reason: number): void;
+  end(code: number): void;
 }
 
 export function ackBytes(ranges: readonly NumberRange[] | undefined): number {

@@ -73,6 +73,7 @@ export class LinkSession implements Session {
   readonly nodeId: string;
   readonly incarnation: string;
   readonly frameBytesMax: number;
+  isCutShort = false;
   readonly #node: SessionNode;
   readonly #link: SessionLink;
   readonly #senders: readonly LaneSender[];
@@ -139,7 +140,8 @@ export class LinkSession implements Session {
         this.#eliciting = true;
         (this.#receivers[fragment.lane] as LaneReceiver).accept(fragment);
       },
-      end: () => {
+      end: (code) => {
+        this.isCutShort = code === 1;
         if (this.#live) link.end("left");
       },
     };
@@ -329,8 +331,9 @@ export class LinkSession implements Session {
     // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
     // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
+    const end = this.pendingBytes(MESSAGES) > 0 ? 1 : 0;
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
-      space.transmit({ ack: undefined, ping: false, end: 0, datagrams: [], fragments: [] });
+      space.transmit({ ack: undefined, ping: false, end, datagrams: [], fragments: [] });
     }
   }
 

@@ -1561,6 +1561,23 @@ describe("a node that does not answer", () => {
     await sim.stop();
   });
 
+  test("SDK clients are warned of missed publications if a forced shutdown prevents their retransmission", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
+    const alice = receiver.connectSdk("alice");
+    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    sim.hub.partition([["a"], ["b"]]);
+    const published = await sim.settle(publisher.cluster.channel("news").publish("hi"));
+    expect(published).toEqual({ connections: 0, unknown: 1 });
+    sim.hub.heal();
+    await sim.settle(publisher.cluster.shutdown({ force: true }));
+    await sim.node("a");
+    await sim.clock.advance(1_000);
+    expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+    await sim.stop();
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
