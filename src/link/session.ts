@@ -96,7 +96,6 @@ export class LinkSession implements Session {
   #pingListeners: ((rttMs: number) => void)[] = [];
   /** For each pending call of `roundTrip()`, the function that resolves its promise. */
   readonly #roundTrips = new Set<(rttMs: number | undefined) => void>();
-  #probe: Promise<boolean> | undefined;
   /** Whether the packet that `receive()` is handling must be acknowledged. */
   #eliciting = false;
 
@@ -236,16 +235,11 @@ export class LinkSession implements Session {
 
   /**
    * Pings the peer and resolves with true if it answers within `pingIntervalMs`. Other packets from the peer
-   * do not count, because the peer may have sent them earlier and then crashed. Concurrent calls share their
-   * pings.
+   * do not count, because the peer may have sent them earlier and then crashed. For the same reason, a call does
+   * not share the earlier pings of another call.
    */
-  answers(): Promise<boolean> {
-    return this.#probe ??= this.roundTrip(PROBE_PINGS, this.#node.options.pingIntervalMs / PROBE_PINGS).then(
-      (rttMs) => {
-        this.#probe = undefined;
-        return rttMs !== undefined;
-      },
-    );
+  async answers(): Promise<boolean> {
+    return await this.roundTrip(PROBE_PINGS, this.#node.options.pingIntervalMs / PROBE_PINGS) !== undefined;
   }
 
   /**

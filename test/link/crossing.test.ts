@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { Bytes } from "../../src/lib/bytes.ts";
+import { type Bytes, setUint32 } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
@@ -249,6 +249,26 @@ describe("a node that has restarted", () => {
     await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
     expect(again.fatal).toBeUndefined();
     expect(a.links.peer("b")?.incarnation).toBe(again.links.incarnation);
+    await sim.stop();
+  });
+
+  test("a restarted node is not refused because it answered a ping before the restart", async () => {
+    const sim = new SimLinks(5, { faults: { latencyMs: 1 } });
+    const [a, b] = [sim.node("a"), sim.node("b")];
+    await sim.meet(a, b);
+    await sim.clock.advance(100);
+    // A reset makes node a ping node b. The answer arrives only after b has restarted.
+    const reset = Uint8Array.of(PACKET.reset, 0, 0, 0, 0);
+    setUint32(reset, 1, a.links.session("b")?.space?.tagOut ?? 0);
+    sim.hub.setFaults({ latencyMs: 500 }, "b", "a");
+    sim.hub.inject("b", "a", reset);
+    await sim.clock.advance(10);
+    await b.kill();
+    sim.hub.setFaults({ latencyMs: 1 }, "b", "a");
+    const again = sim.node("b");
+    await sim.start(again);
+    await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
+    expect(again.fatal).toBeUndefined();
     await sim.stop();
   });
 });
