@@ -30,8 +30,8 @@ export interface Session {
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**
-   * True if the peer has stopped without waiting until its messages lane was acknowledged. Its last frames may
-   * then be lost.
+   * True if the peer has stopped while frames on its messages lane were unacknowledged, or while it did not have
+   * this session. This node may then have missed messages.
    */
   readonly isCutShort: boolean;
   /** Length of the longest frame that both nodes accept, in bytes. */

@@ -181,6 +181,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
       case "goodbye":
         this.#stoppedIncarnation = message.incarnation;
         if (this.#session?.incarnation === message.incarnation) {
+          this.#session.isCutShort = true;
           // A goodbye means that the peer has no session. If it has sent frames, it has lost the session.
           this.end(this.#session.received.some((next) => next > 0) ? "session-unknown" : "left");
         }

@@ -1551,12 +1551,31 @@ describe("a node that does not answer", () => {
     const published = await sim.settle(publisher.cluster.channel("news").publish("hi"));
     expect(published).toEqual({ connections: 0, unknown: 0 });
     sim.hub.heal();
-    // Stops the publishing node when only the other node has completed the handshake.
+    // Loses the publishing node's first frames in the new session, but not its shutdown notice.
     await sim.clock.runUntil(() => receiver.events.at(-1) === "up a");
-    expect(publisher.events.at(-1)).toBe("down b timeout");
+    sim.hub.block("a", "b");
+    await sim.clock.runUntil(() => publisher.events.at(-1) === "up b");
+    sim.hub.heal();
+    await sim.settle(publisher.cluster.shutdown({ force: true }));
+    await sim.node("a");
+    await sim.clock.advance(1_000);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
+    await sim.stop();
+  });
+
+  test("SDK clients are warned of missed publications if no frame of the publishing node arrived before its restart", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    sim.hub.partition([["a"], ["b"]]);
+    const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
+    const alice = receiver.connectSdk("alice");
+    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    await sim.settle(publisher.cluster.channel("news").publish("hi"));
+    sim.hub.heal();
+    await sim.clock.runUntil(() => receiver.events.includes("up a"));
     await sim.settle(publisher.cluster.shutdown());
     await sim.node("a");
     await sim.clock.advance(1_000);
+    expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
     await sim.stop();
   });
