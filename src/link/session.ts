@@ -73,6 +73,7 @@ export class LinkSession implements Session {
   readonly nodeId: string;
   readonly incarnation: string;
   readonly frameBytesMax: number;
+  isCutShort = false;
   readonly #node: SessionNode;
   readonly #link: SessionLink;
   readonly #senders: readonly LaneSender[];
@@ -95,7 +96,6 @@ export class LinkSession implements Session {
   #pingListeners: ((rttMs: number) => void)[] = [];
   /** For each pending call of `roundTrip()`, the function that resolves its promise. */
   readonly #roundTrips = new Set<(rttMs: number | undefined) => void>();
-  #probe: Promise<boolean> | undefined;
   /** Whether the packet that `receive()` is handling must be acknowledged. */
   #eliciting = false;
 
@@ -139,7 +139,8 @@ export class LinkSession implements Session {
         this.#eliciting = true;
         (this.#receivers[fragment.lane] as LaneReceiver).accept(fragment);
       },
-      end: () => {
+      end: (code) => {
+        this.isCutShort = code === 1;
         if (this.#live) link.end("left");
       },
     };
@@ -234,16 +235,11 @@ export class LinkSession implements Session {
 
   /**
    * Pings the peer and resolves with true if it answers within `pingIntervalMs`. Other packets from the peer
-   * do not count, because the peer may have sent them earlier and then crashed. Concurrent calls share their
-   * pings.
+   * do not count, because the peer may have sent them earlier and then crashed. For the same reason, a call does
+   * not share the earlier pings of another call.
    */
-  answers(): Promise<boolean> {
-    return this.#probe ??= this.roundTrip(PROBE_PINGS, this.#node.options.pingIntervalMs / PROBE_PINGS).then(
-      (rttMs) => {
-        this.#probe = undefined;
-        return rttMs !== undefined;
-      },
-    );
+  async answers(): Promise<boolean> {
+    return await this.roundTrip(PROBE_PINGS, this.#node.options.pingIntervalMs / PROBE_PINGS) !== undefined;
   }
 
   /**
@@ -329,8 +325,9 @@ export class LinkSession implements Session {
     // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
     // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
+    const end = this.pendingBytes(MESSAGES) > 0 ? 1 : 0;
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
-      space.transmit({ ack: undefined, ping: false, end: 0, datagrams: [], fragments: [] });
+      space.transmit({ ack: undefined, ping: false, end, datagrams: [], fragments: [] });
     }
   }
 

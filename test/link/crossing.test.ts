@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import type { Bytes } from "../../src/lib/bytes.ts";
+import { type Bytes, setUint32 } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
@@ -133,6 +133,33 @@ describe("handshakes", () => {
     },
   );
 
+  test("a late confirm of an abandoned handshake does not interrupt a session that has been resumed", async () => {
+    const sim = new SimLinks(9, { faults: { latencyMs: 20 } });
+    const [a, b] = [sim.node("a"), sim.node("b")];
+    await sim.meet(a, b);
+    // Node b suspects node a, and starts a handshake.
+    sim.hub.block("a", "b");
+    await sim.clock.runUntil(() => b.count("suspect") === 1);
+    sim.hub.heal();
+    // Holds back b's `confirm`, and drops b's data until node a has started a handshake of its own.
+    let confirm: Bytes = new Uint8Array(0);
+    sim.hub.tap(({ from, packet }) => {
+      if (from !== "b") return true;
+      if (packet[0] !== PACKET.handshake) return b.links.stats().sessionsResumed > 0;
+      if (packet.byteLength > CONFIRM_BYTES_MAX) return true;
+      confirm = packet.slice();
+      return false;
+    });
+    await sim.clock.runUntil(() => a.links.stats().sessionsResumed === 1);
+    expect(confirm.byteLength).toBeGreaterThan(0);
+    sim.hub.inject("b", "a", confirm);
+    await sim.clock.advance(1);
+    a.links.session("b")?.send(MESSAGES, TEST_PORT, numbered(1));
+    await sim.clock.advance(100);
+    expect(b.frames().map(numberOf)).toEqual([1]);
+    await sim.stop();
+  });
+
   test("two nodes soon complete a handshake, even if `announce` packets keep arriving", async () => {
     const sim = new SimLinks(8, { faults: { latencyMs: 5 }, hints: false });
     const [a, b] = [sim.node("a"), sim.node("b")];
@@ -222,6 +249,26 @@ describe("a node that has restarted", () => {
     await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
     expect(again.fatal).toBeUndefined();
     expect(a.links.peer("b")?.incarnation).toBe(again.links.incarnation);
+    await sim.stop();
+  });
+
+  test("a restarted node is not refused because it answered a ping before the restart", async () => {
+    const sim = new SimLinks(5, { faults: { latencyMs: 1 } });
+    const [a, b] = [sim.node("a"), sim.node("b")];
+    await sim.meet(a, b);
+    await sim.clock.advance(100);
+    // A reset makes node a ping node b. The answer arrives only after b has restarted.
+    const reset = Uint8Array.of(PACKET.reset, 0, 0, 0, 0);
+    setUint32(reset, 1, a.links.session("b")?.space?.tagOut ?? 0);
+    sim.hub.setFaults({ latencyMs: 500 }, "b", "a");
+    sim.hub.inject("b", "a", reset);
+    await sim.clock.advance(10);
+    await b.kill();
+    sim.hub.setFaults({ latencyMs: 1 }, "b", "a");
+    const again = sim.node("b");
+    await sim.start(again);
+    await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
+    expect(again.fatal).toBeUndefined();
     await sim.stop();
   });
 });
