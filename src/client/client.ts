@@ -53,7 +53,7 @@ export class Client implements FlotillaClient {
   #nodeId = "";
   #onRequest: ((data: string | Bytes) => unknown) | undefined;
   #openedAt = 0;
-  /** The number of attempts to reconnect since the last stable connection. */
+  /** The number of attempts to reconnect since the last stable or deliberately replaced connection. */
   #attempts = 0;
   /** The backoff timer for the next reconnect attempt. */
   #pause: Timer | undefined;
@@ -324,7 +324,8 @@ export class Client implements FlotillaClient {
     this.#isReplacing = false;
     const mayReconnect = !connection.closedHere && !this.#ended && (this.#settings.reconnect || isReplacing);
     if (!mayReconnect || this.#isFinal(close, connection.url)) return this.#end(close);
-    if (this.#settings.clock.now() - this.#openedAt >= STABLE_MS) {
+    // A connection that the application has replaced did not fail, so it must not lengthen later pauses.
+    if (isReplacing || this.#settings.clock.now() - this.#openedAt >= STABLE_MS) {
       this.#attempts = 0;
       this.#dialler.stable();
     }

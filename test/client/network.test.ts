@@ -95,6 +95,24 @@ test("reconnect() connects again at once, whether the client is connected or is 
   expect(clock.timers).toBe(0);
 });
 
+test("calls of reconnect() do not lengthen the pause after the next lost connection", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ reconnect: true, reconnectDelayMs: 500, clock });
+  for (let calls = 0; calls < 10; calls++) {
+    await clock.advance(2_000);
+    client.reconnect();
+  }
+  await clock.advance(2_000);
+  const attempts: number[] = [];
+  client.on("reconnecting", ({ attempt }) => void attempts.push(attempt));
+  node.sockets.at(-1)?.lose(1006);
+  await clock.advance(1_000);
+  const { connected } = client;
+  client.close();
+  expect([connected, attempts]).toEqual([true, [2]]);
+});
+
 describe("when a handshake stalls in the network", () => {
   /** Makes the client abandon one attempt, and waits `ms`. Returns how many closes with 4409 it then survives. */
   async function replacementsSurvived(end: "timeout" | "reconnect()", ms: number): Promise<number> {
