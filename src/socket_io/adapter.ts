@@ -166,15 +166,23 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     const { random } = this.#cluster.serving;
     const timeoutMs = timeoutOf(options.flags);
     const acks = `socket.io ack ${hex(random.bytes(8))}`;
-    const stop = this.#cluster.onNodeRequest(acks, (values) => {
-      for (const value of decodeCbor(values as Bytes) as Bytes[]) acknowledge(decodeValue(value));
+    let expected = Infinity;
+    let received = 0;
+    // The handler keeps the event and all its acknowledgements in memory, so it is removed as early as possible.
+    const stop = this.#cluster.onNodeRequest(acks, (batch) => {
+      const values = decodeCbor(batch as Bytes) as Bytes[];
+      received += values.length;
+      if (received >= expected) end();
+      for (const value of values) acknowledge(decodeValue(value));
     });
-    this.#main.#wait(timeoutMs, stop);
+    const end = this.#main.#wait(timeoutMs, stop);
     const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
     // A request that times out is removed from the queue, so a short timeout would drop the event. Socket.IO has
     // its own timer for the acknowledgements.
     return this.#ask<number>(message, Math.max(timeoutMs, DELIVERY_MS)).then((answers) => {
       for (const clients of answers.answers) countClients(clients);
+      if (answers.silent === 0) expected = answers.answers.reduce((sum, clients) => sum + clients, 0);
+      if (received >= expected) end();
       return serversIn(answers);
     });
   }

@@ -15,6 +15,23 @@ import { connectTo, heardBy, startServer, TestServers } from "./servers.ts";
  */
 const PATIENCE_MS = 1_500;
 
+/** Returns a clock, a timeout, and the clock's running timers for that timeout. */
+function watchedTimeout(): { clock: Clock; timeoutMs: number; open: ReadonlySet<Timer> } {
+  // The fraction identifies the adapter's timer. The node also sets a timer for this timeout, but rounds the delay.
+  const timeoutMs = 54_321.5;
+  const open = new Set<Timer>();
+  const clock: Clock = {
+    ...systemClock,
+    timer(delayMs, fire) {
+      const timer = systemClock.timer(delayMs, fire);
+      if (delayMs !== timeoutMs) return timer;
+      open.add(timer);
+      return { cancel: () => void (open.delete(timer) && timer.cancel()) };
+    },
+  };
+  return { clock, timeoutMs, open };
+}
+
 /**
  * Waits for the messages in flight to clients: the first server emits an event that every client
  * acknowledges.
@@ -158,6 +175,15 @@ describe("acknowledgements of clients", () => {
     await servers.all[0].io.timeout(20).emitWithAck("ignored").catch(() => {});
     await until("all clients have the event", () => heard.flat().length === 3);
     await until("no socket waits", () => servers.all.every(({ socket }) => socket["acks"].size === 0));
+  });
+
+  test("a server forgets an event as soon as the clients of all other servers have acknowledged it", async () => {
+    const { clock, timeoutMs, open } = watchedTimeout();
+    await using servers = await three({ clock });
+    const [{ io, socket }] = servers.all;
+    expect(await io.timeout(timeoutMs).emitWithAck("settled")).toHaveLength(3);
+    expect(await io.to(socket.id).timeout(timeoutMs).emitWithAck("settled")).toHaveLength(1);
+    expect(open.size).toBe(0);
   });
 
   test("serverCount() counts all servers, even right after a call of io.local.emitWithAck()", async () => {
@@ -357,23 +383,20 @@ describe("events for other servers", () => {
   });
 
   test("closing a server cancels its acknowledgement timeouts, so that they do not keep the process alive", async () => {
-    // The fraction identifies the adapter's timer. The node also sets a timer for this timeout, but rounds
-    // the delay.
-    const timeoutMs = 54_321.5;
-    const open = new Set<Timer>();
-    const clock: Clock = {
-      ...systemClock,
-      timer(delayMs, fire) {
-        const timer = systemClock.timer(delayMs, fire);
-        if (delayMs !== timeoutMs) return timer;
-        open.add(timer);
-        return { cancel: () => void (open.delete(timer) && timer.cancel()) };
-      },
-    };
+    const { clock, timeoutMs, open } = watchedTimeout();
     await using servers = new TestServers();
-    const { io, client } = await servers.start("a", { clock });
-    client.on("who", (callback: (value: string) => void) => callback("me"));
-    expect(await io.timeout(timeoutMs).emitWithAck("who")).toEqual(["me"]);
+    const { io } = await servers.start("a", { clock });
+    const { socket } = await servers.start("b");
+    // Calls the adapter directly, because Socket.IO's own timer would outlive the test.
+    const options = { rooms: new Set([socket.id]), flags: { timeout: timeoutMs } };
+    const counts: number[] = [];
+    io.sockets.adapter.broadcastWithAck(
+      { type: 2, data: ["ignored"] },
+      options,
+      (n) => counts.push(n),
+      () => {},
+    );
+    await until("both servers have counted their clients", () => counts.length === 2);
     expect(open.size).toBe(1);
     await io.close();
     expect(open.size).toBe(0);
