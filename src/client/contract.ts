@@ -224,6 +224,9 @@ export interface FlotillaClient extends AsyncDisposable {
    * Replaces the connection at once, for example when the application knows that the network has changed. If
    * the client is waiting before its next attempt, it tries now. Does nothing if the client has ended.
    * Messages that the node has not read yet may be lost, unless they were sent with `acknowledge`.
+   *
+   * Also aborts an attempt that is in progress, and starts a new one. So if you call this method faster than a
+   * connection can open, the client stays disconnected, and leaves its channels after `leaveDelayMs`.
    */
   reconnect(): void;
   /**
