@@ -30,7 +30,7 @@ export interface Session {
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**
-   * True if the peer has stopped while frames on its messages lane were unacknowledged, or while it did not have
+   * True if the peer has stopped before all frames on its messages lane had arrived, or while it did not have
    * this session. This node may then have missed messages.
    */
   readonly isCutShort: boolean;

@@ -58,6 +58,11 @@ export class LaneSender {
     return this.#queuedOffset - this.#ackedOffset;
   }
 
+  /** How many fragments have been queued since the session began. */
+  get fragments(): number {
+    return this.#nextSequence;
+  }
+
   get hasLost(): boolean {
     return this.#lost.size > 0;
   }

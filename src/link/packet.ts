@@ -51,7 +51,7 @@ const FRAGMENT_LAST = 0x08;
 const ACK_RANGES_MAX = 64;
 const DATAGRAM_HEADER_BYTES = 6;
 export const PING_BYTES = 1;
-const END_BYTES = 2;
+const END_BYTES = 7;
 
 /** A piece of a frame. Lost fragments are retransmitted. */
 export interface Fragment {
@@ -86,8 +86,8 @@ export interface PacketPlan {
   readonly ack: readonly NumberRange[] | undefined;
   readonly ping: boolean;
   /**
-   * If set, tells the peer that this node is stopping. The value is 1 if frames on its messages lane are
-   * unacknowledged, otherwise 0.
+   * If set, tells the peer that this node is stopping. The value is the number of fragments that this node has
+   * queued on the messages lane, so that the peer can tell whether it has received all of them.
    */
   readonly end: number | undefined;
   readonly datagrams: readonly Datagram[];
@@ -100,7 +100,7 @@ export interface ItemHandler {
   ping(): void;
   datagram(port: number, payload: Bytes): void;
   fragment(fragment: Fragment): void;
-  end(code: number): void;
+  end(fragments: number): void;
 }
 
 export function ackBytes(ranges: readonly NumberRange[] | undefined): number {
@@ -167,7 +167,7 @@ export function encodePacket(
   if (plan.ping) out[at++] = ITEM_PING;
   if (plan.end !== undefined) {
     out[at] = ITEM_END;
-    out[at + 1] = plan.end;
+    setUint48(out, at + 1, plan.end);
     at += END_BYTES;
   }
   for (const { port, payload } of plan.datagrams) {
@@ -251,7 +251,7 @@ export function decodeItems(packet: Bytes, at: number, handler: ItemHandler): vo
       at += length;
     } else if (kind === ITEM_END) {
       need(END_BYTES);
-      handler.end(packet[at + 1] as number);
+      handler.end(getUint48(packet, at + 1));
       at += END_BYTES;
     } else {
       throw malformed(`item kind ${kind} does not exist`, at);

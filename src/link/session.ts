@@ -139,8 +139,8 @@ export class LinkSession implements Session {
         this.#eliciting = true;
         (this.#receivers[fragment.lane] as LaneReceiver).accept(fragment);
       },
-      end: (code) => {
-        this.isCutShort = code === 1;
+      end: (fragments) => {
+        this.isCutShort = (this.#receivers[MESSAGES] as LaneReceiver).next < fragments;
         if (this.#live) link.end("left");
       },
     };
@@ -325,7 +325,7 @@ export class LinkSession implements Session {
     // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
     // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
-    const end = this.pendingBytes(MESSAGES) > 0 ? 1 : 0;
+    const end = this.#sender(MESSAGES).fragments;
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
       space.transmit({ ack: undefined, ping: false, end, datagrams: [], fragments: [] });
     }

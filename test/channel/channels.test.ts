@@ -1597,6 +1597,22 @@ describe("a node that does not answer", () => {
     await sim.stop();
   });
 
+  test("SDK clients are not warned after a forced shutdown if only the acknowledgements were outstanding", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
+    const alice = receiver.connectSdk("alice");
+    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    await sim.clock.runUntil(() => publisher.cluster.ready);
+    const publishing = publisher.cluster.channel("news").publish("hi");
+    await sim.clock.advance(1);
+    await sim.settle(Promise.all([publishing, publisher.cluster.shutdown({ force: true })]));
+    await sim.node("a");
+    await sim.clock.advance(1_000);
+    expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.publication]);
+    await sim.stop();
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;

@@ -58,7 +58,7 @@ const ranges: fc.Arbitrary<NumberRange[]> = fc
 const plans: fc.Arbitrary<PacketPlan> = fc.record({
   ack: fc.option(ranges, { nil: undefined }),
   ping: fc.boolean(),
-  end: fc.option(fc.nat(255), { nil: undefined }),
+  end: fc.option(fc.integer({ min: 0, max: 2 ** 48 - 1 }), { nil: undefined }),
   datagrams: fc.array(fc.record({ port: fc.nat(255), payload: bytes(40) }), { maxLength: 3 }),
   fragments: fc.array(fragments, { maxLength: 4 }),
 });
@@ -75,7 +75,7 @@ function decode(packet: Bytes): PacketPlan {
   decodeItems(packet, DATA_HEADER_BYTES, {
     ack: (heard) => void (plan.ack = heard),
     ping: () => void (plan.ping = true),
-    end: (reason) => void (plan.end = reason),
+    end: (fragments) => void (plan.end = fragments),
     datagram: (port, payload) => void plan.datagrams.push({ port, payload }),
     fragment: (fragment) => void plan.fragments.push(fragment),
   });
