@@ -171,12 +171,17 @@ export class Audiences {
     return this.#subscriptions.audiencesOf(outbox);
   }
 
+  /** Returns the nodes that are known to have connections or listeners in an audience. */
+  knownNodesOf(audience: string): string[] {
+    return this.#subscriptionClaims.table.ownersOf(audience);
+  }
+
   /**
-   * Returns the nodes that have connections or listeners in an audience. Also returns the nodes whose
-   * subscriptions this node is still receiving, because they may have subscribers too.
+   * Like `knownNodesOf`, but also returns the nodes whose subscriptions this node is still receiving, because they
+   * may have subscribers too.
    */
   nodesOf(audience: string): string[] {
-    const nodeIds = new Set(this.#subscriptionClaims.table.ownersOf(audience));
+    const nodeIds = new Set(this.knownNodesOf(audience));
     for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.add(owner.nodeId);
     return [...nodeIds];
   }

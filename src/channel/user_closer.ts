@@ -23,7 +23,7 @@ export class UserCloser {
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #recentCloses: RecentCloses;
-  /** The requests to nodes that have connections of the user. */
+  /** The requests to nodes that are known to have connections of the user. */
   readonly #requests: ChannelRequests;
   /**
    * The requests to all other nodes. If they shared the limits of `#requests`, closing many offline users
@@ -62,15 +62,15 @@ export class UserCloser {
         return 0;
       }
     };
-    const owners = this.#audiences.nodesOf(userAudience(request.userId));
+    const audience = userAudience(request.userId);
+    const [owners, awaited] = [this.#audiences.knownNodesOf(audience), this.#audiences.nodesOf(audience)];
     // Uses a separate timer. A request timeout would cancel a queued request, and the peer would never get it.
     const givenUp = Promise.withResolvers<number>();
     const timer = this.#clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
-    const closing = [this.#links, ...this.#links.sessions()].map(({ nodeId }) =>
-      owners.includes(nodeId)
-        ? closeAt(nodeId, this.#requests)
-        : Promise.race([closeAt(nodeId, this.#notices), givenUp.promise])
-    );
+    const closing = [this.#links, ...this.#links.sessions()].map(({ nodeId }) => {
+      const closed = closeAt(nodeId, owners.includes(nodeId) ? this.#requests : this.#notices);
+      return awaited.includes(nodeId) ? closed : Promise.race([closed, givenUp.promise]);
+    });
     const counts = await Promise.all(closing).finally(() => timer.cancel());
     return counts.reduce((sum, count) => sum + count, 0);
   }

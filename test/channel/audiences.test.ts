@@ -1,6 +1,9 @@
 import { expect, test } from "bun:test";
 import { Audiences } from "../../src/channel/audiences.ts";
 import { CHANNELS_DEFAULTS, SUBSCRIPTIONS_PORT } from "../../src/channel/contract.ts";
+import { RecentCloses } from "../../src/channel/recent_closes.ts";
+import { UserCloser } from "../../src/channel/user_closer.ts";
+import type { Bytes } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { CONTROL, type LinkService, type Session } from "../../src/link/contract.ts";
@@ -9,27 +12,58 @@ import { UNFINISHED_SNAPSHOTS_MAX } from "../../src/replica/options.ts";
 import { encodeFrame, type ReplicaFrame } from "../../src/replica/wire.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
-test("a peer keeps getting publications while it starts its snapshot again and again", () => {
+/** Returns the parts of node a. Its only peer, node b, has claimed `audience`, and answers nothing. */
+function world(audience: string) {
   const services = new Map<number, LinkService>();
-  const audiences = new Audiences({
-    links: { nodeId: "a", register: (port, service) => void services.set(port, service) },
+  const sent: Bytes[] = [];
+  const send = (_lane: number, _port: number, frame: Bytes): string => (sent.push(frame), "sent");
+  const session = { nodeId: "b", live: true, pendingBytes: () => 0, send } as unknown as Session;
+  const context = {
+    links: {
+      nodeId: "a",
+      register: (port: number, service: LinkService) => void services.set(port, service),
+      sessions: () => [session],
+    },
     directory: { localConnection: () => undefined },
     clock: new SimClock(),
     random: seededRandom(1),
     logger: silentLogger,
-    options: { ...CHANNELS_DEFAULTS, clockSkewMaxMs: 1_000 },
-  }, () => {});
-  const service = services.get(SUBSCRIPTIONS_PORT);
-  const session = { nodeId: "b", pendingBytes: () => 0, send: () => "sent" } as unknown as Session;
-  const receive = (frame: ReplicaFrame): void => service?.frame?.(session, CONTROL, encodeFrame(frame));
-  service?.up?.(session);
+    options: {
+      ...CHANNELS_DEFAULTS,
+      clockSkewMaxMs: 1_000,
+      deliveryTimeoutMs: 5_000,
+      waitingBytesMax: 1_000,
+    },
+    joined: () => Promise.resolve(undefined),
+  };
+  const audiences = new Audiences(context, () => {});
+  const closer = new UserCloser(context, audiences, new RecentCloses());
+  const receive = (frame: ReplicaFrame): void =>
+    services.get(SUBSCRIPTIONS_PORT)?.frame?.(session, CONTROL, encodeFrame(frame));
+  for (const service of services.values()) service.up?.(session);
   receive({ kind: "snapshot-begin", number: 1 });
-  receive({ kind: "claims", claims: [{ id: "cnews", handle: 1, stamp: 1, value: "" }] });
+  receive({ kind: "claims", claims: [{ id: audience, handle: 1, stamp: 1, value: "" }] });
   receive({ kind: "snapshot-end", state: { number: 1, digest: emptyDigest() } });
+  return { clock: context.clock, audiences, closer, receive, sent };
+}
+
+test("a peer keeps getting publications while it starts its snapshot again and again", () => {
+  const { audiences, receive } = world("cnews");
   expect([audiences.nodesOf("cnews"), audiences.nodesOf("csports")]).toEqual([["b"], []]);
   // A peer does this if its channels change faster than the link can carry the changes.
   for (let count = 0; count < UNFINISHED_SNAPSHOTS_MAX; count++) {
     receive({ kind: "snapshot-begin", number: 1 });
   }
   expect(audiences.nodesOf("cnews")).toEqual(["b"]);
+});
+
+test("closing 10,000 offline users does not prevent closing a user of a peer that is sending a snapshot", async () => {
+  const { clock, closer, receive, sent } = world("ueve");
+  receive({ kind: "snapshot-begin", number: 1 });
+  for (const userId of [...Array.from({ length: 10_000 }, (_, id) => `${id}`), "eve"]) {
+    void closer.close({ userId, code: 1_000, reason: "" });
+  }
+  await clock.advance(1);
+  const decoder = new TextDecoder();
+  expect(sent.filter((frame) => decoder.decode(frame).includes('"eve"')).length).toBe(1);
 });

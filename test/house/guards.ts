@@ -631,6 +631,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a peer keeps getting publications while it starts its snapshot again and again",
   },
   {
+    harm: "a user survives user().close() because many offline users are closed during a peer's snapshot",
+    file: "src/channel/user_closer.ts",
+    guard: "this.#audiences.knownNodesOf(audience)",
+    instead: "this.#audiences.nodesOf(audience)",
+    testFile: "test/channel/audiences.test.ts",
+    testName: "does not prevent closing a user of a peer that is sending a snapshot",
+  },
+  {
     harm: "one client fills the tables of all nodes with subscriptions",
     file: "src/channel/audiences.ts",
     guard: "if (earlier === undefined && channels >= connectionChannelsMax) {",
