@@ -2,11 +2,12 @@ import { CONTROL, type Session } from "../link/contract.ts";
 import { MEMBERS_PORT } from "./contract.ts";
 
 /**
- * A one-byte frame by which a node tells a peer that the node had joined the cluster before their session
- * began. It cannot be confused with the replication frames on `MEMBERS_PORT`, which never start with this
- * byte.
+ * The one-byte frames by which a node tells a peer whether the node had joined the cluster before their session
+ * began. They cannot be confused with the replication frames on `MEMBERS_PORT`, which never start with these
+ * bytes.
  */
 const ALREADY_JOINED = 255;
+const STILL_JOINING = 254;
 
 /** The maximum number of unreachable nodes to remember. */
 const UNREACHABLE_MAX = 1_000;
@@ -22,8 +23,8 @@ export class Partitions {
   /** The sessions that began after this node had joined the cluster. */
   readonly #lateSessions = new WeakSet<Session>();
   /**
-   * Maps the nodeId of each lost peer to its incarnation (the id of its process). The entry stays until the
-   * clients are warned, because the peer may stop before it has sent `ALREADY_JOINED` in a new session.
+   * Maps the nodeId of each lost peer to its incarnation (the id of its process). A new session alone does not
+   * remove the entry, because the peer may stop before it has said whether it had joined.
    */
   readonly #unreachable = new Map<string, string>();
 
@@ -34,16 +35,19 @@ export class Partitions {
   /** Must be called when a session begins. `hasJoined` is whether this node has joined the cluster. */
   up(session: Session, hasJoined: boolean): void {
     const incarnation = this.#unreachable.get(session.nodeId) ?? session.incarnation;
-    if (incarnation !== session.incarnation) this.#heal(session);
-    if (!hasJoined) return;
-    this.#lateSessions.add(session);
-    session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(ALREADY_JOINED));
+    if (incarnation !== session.incarnation) {
+      this.#unreachable.delete(session.nodeId);
+      this.#onHealed();
+    }
+    if (hasJoined) this.#lateSessions.add(session);
+    session.send(CONTROL, MEMBERS_PORT, Uint8Array.of(hasJoined ? ALREADY_JOINED : STILL_JOINING));
   }
 
-  /** Handles an `ALREADY_JOINED` frame. Returns false for any other frame. */
+  /** Handles an `ALREADY_JOINED` or `STILL_JOINING` frame. Returns false for any other frame. */
   frame(session: Session, frame: Uint8Array): boolean {
-    if (frame[0] !== ALREADY_JOINED) return false;
-    if (this.#lateSessions.delete(session)) this.#heal(session);
+    if (frame[0] !== ALREADY_JOINED && frame[0] !== STILL_JOINING) return false;
+    this.#unreachable.delete(session.nodeId);
+    if (this.#lateSessions.delete(session) && frame[0] === ALREADY_JOINED) this.#onHealed();
     return true;
   }
 
@@ -52,10 +56,5 @@ export class Partitions {
     this.#unreachable.set(nodeId, incarnation);
     const [oldest = ""] = this.#unreachable.keys();
     if (this.#unreachable.size > UNREACHABLE_MAX) this.#unreachable.delete(oldest);
-  }
-
-  #heal({ nodeId }: Session): void {
-    this.#unreachable.delete(nodeId);
-    this.#onHealed();
   }
 }

@@ -1613,6 +1613,28 @@ describe("a node that does not answer", () => {
     await sim.stop();
   });
 
+  test("SDK clients are not warned after the orderly restart of a node that lost a session while it was joining", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    const receiver = await sim.node("b", { pingIntervalMs: 100, peerTimeoutMs: 500 });
+    const alice = receiver.connectSdk("alice");
+    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    // Node a keeps joining, because it waits for the silent node c.
+    sim.hub.tap(({ from }) => from !== "c");
+    await sim.node("c");
+    const publisher = await sim.node("a");
+    await sim.clock.runUntil(() => publisher.events.includes("up b"));
+    sim.hub.block("a", "b");
+    await sim.clock.runUntil(() => receiver.events.includes("down a timeout"));
+    sim.hub.heal();
+    await sim.clock.runUntil(() => publisher.cluster.ready);
+    await sim.settle(publisher.cluster.shutdown());
+    await sim.node("a");
+    await sim.clock.advance(1_000);
+    expect(receiver.events).toEqual(["up a", "down a timeout", "up a", "down a left", "up a"]);
+    expect(alice.received).toEqual([]);
+    await sim.stop();
+  });
+
   test("when a partition ends, subscribed SDK clients learn that they may have missed publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
