@@ -1,9 +1,9 @@
 import {
+  announcementOf,
   decodeToClient,
   encodeCancel,
   encodeCredit,
   encodeFinished,
-  encodeLong,
   encodeRenewal,
   encodeReply,
   KIND,
@@ -140,7 +140,8 @@ export class ServerConnection implements StreamFeedback {
   }
 
   #upload(data: string | Bytes): boolean {
-    if (data.length > LONG_UPLOAD_BYTES) this.#socket.send(encodeLong(data.length));
+    const announcement = announcementOf(data, LONG_UPLOAD_BYTES);
+    if (announcement !== undefined) this.#socket.send(announcement);
     return this.#socket.send(data);
   }
 

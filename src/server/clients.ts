@@ -1,8 +1,8 @@
 import {
+  announcementOf,
   checkErrorLength,
   decodeFromClient,
   encodeHello,
-  encodeLong,
   encodeMessage,
   encodePong,
   encodeReply,
@@ -315,7 +315,8 @@ class Client implements ConnectionSink {
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
-    if (this.envelope !== undefined && data.length > LONG_BYTES) this.#socket.send(encodeLong(data.length));
+    const announcement = this.envelope === undefined ? undefined : announcementOf(data, LONG_BYTES);
+    if (announcement !== undefined) this.#socket.send(announcement);
     return this.#socket.send(data);
   }
 

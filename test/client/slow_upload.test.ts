@@ -1,4 +1,4 @@
-/** Tests a client whose long message is still in transit when its node shuts down. */
+/** Tests clients whose messages are in transit for a long time. */
 import { expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
@@ -6,39 +6,67 @@ import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 
-test("a shutdown waits for a long message that takes 15 seconds, and for the messages behind it", async () => {
-  const long = "x".repeat(40_000);
+/** Connects a client to a node with a simulated clock. The client's messages travel only when `pass()` is called. */
+async function slowClient() {
   const inTransit: (() => void)[] = [];
-  let hasArrived = false;
+  let isSlow = true;
   class SlowWebSocket extends WebSocket {
     override send(data: string | Uint8Array<ArrayBuffer>): void {
-      if (hasArrived || (data !== long && inTransit.length === 0)) super.send(data);
-      else inTransit.push(() => super.send(data));
+      if (isSlow) inTransit.push(() => super.send(data));
+      else super.send(data);
     }
   }
   const clock = new SimClock(), heard: unknown[] = [];
-  await using node = await serveNode({ nodeId: "a", dev: true, raft: false, clock }, {
-    onMessage: (_id, data) => void heard.push(data === long ? "long" : data),
+  const node = await serveNode({ nodeId: "a", dev: true, raft: false, clock }, {
+    onMessage: (_id, data) => void heard.push(data.length > 100 ? "long" : data),
   });
   let sink: ConnectionSink | undefined;
   const register = node.cluster.registerConnection.bind(node.cluster);
   node.cluster.registerConnection = (id, details, given) => register(id, details, sink = given);
-  await using client = await connect(`${node.url}/ws`, { WebSocket: SlowWebSocket, reconnect: false });
-  client.send(long);
-  client.send("short");
-  await until("the announcement has arrived", () => sink?.isUploading === true);
+  const client = await connect(`${node.url}/ws`, { WebSocket: SlowWebSocket, reconnect: false });
+  /** Lets the next `count` messages travel. Without `count`, all messages travel from now on. */
+  function pass(count = Infinity): void {
+    isSlow = count !== Infinity;
+    for (const arrive of inTransit.splice(0, count)) arrive();
+  }
+  return {
+    clock,
+    cluster: node.cluster,
+    client,
+    heard,
+    inTransit,
+    pass,
+    untilUploading: (is: boolean) => until(`isUploading is ${is}`, () => sink?.isUploading === is),
+    async [Symbol.asyncDispose]() {
+      pass();
+      client.close();
+      let hasStopped = false;
+      void node[Symbol.asyncDispose]().then(() => hasStopped = true);
+      await until("the node has stopped", async () => {
+        await clock.advance(50);
+        return hasStopped;
+      });
+    },
+  };
+}
 
-  let hasStopped = false;
-  void node.cluster.shutdown().then(() => hasStopped = true);
-  await clock.advance(15_000);
-  hasArrived = true;
-  for (const arrive of inTransit) arrive();
-  await until("the messages have arrived", () => heard.length === 2);
-  expect(heard).toEqual(["long", "short"]);
-  expect(sink?.isUploading).toBe(false);
-  await client.closed;
-  await until("the node has stopped", async () => {
-    await clock.advance(50);
-    return hasStopped;
-  });
-});
+test.each([
+  ["one byte", "x".repeat(40_000)],
+  ["three bytes", "漢".repeat(11_000)],
+])(
+  "a shutdown waits 15 seconds for a long message with %s per character, and for the messages behind it",
+  async (_bytes, long) => {
+    await using slow = await slowClient();
+    slow.client.send(long);
+    slow.client.send("short");
+    slow.pass(1);
+    await slow.untilUploading(true);
+    void slow.cluster.shutdown();
+    await slow.clock.advance(15_000);
+    slow.pass();
+    await until("the messages have arrived", () => slow.heard.length === 2);
+    expect(slow.heard).toEqual(["long", "short"]);
+    await slow.untilUploading(false);
+    await slow.client.closed;
+  },
+);

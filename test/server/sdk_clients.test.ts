@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   decodeToClient,
   encodeCredit,
+  encodeLong,
   encodeMessage,
   encodeReply,
   encodeRequest,
@@ -65,6 +66,13 @@ describe("an SDK client", () => {
     expect(cluster.connections.get("alice")?.sink?.envelope?.(new Uint8Array([9]))).toEqual(
       new Uint8Array([0, 9]),
     );
+  });
+
+  test("a node measures a text in bytes when it announces the text to an SDK client", async () => {
+    const { received } = await connectSdk();
+    cluster.connections.get("alice")?.sink?.send("漢".repeat(100_000));
+    await until("the text has arrived", () => typeof received.at(-1) === "string");
+    expect(received.slice(1, -1)).toEqual([encodeLong(300_000)]);
   });
 
   test("a pending onMessage call does not block an SDK client's stream credit frames", async () => {
