@@ -22,8 +22,8 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    */
   readonly envelope?: ((message: Bytes) => Bytes) | undefined;
   /**
-   * How many messages have arrived from the client. After redirecting an SDK client, the node keeps the
-   * socket open while this count grows.
+   * A count that grows whenever a message, a request or a long reply arrives from the client. After redirecting an
+   * SDK client, the node keeps the socket open while this count grows.
    */
   readonly messagesIn?: number | undefined;
   /** Whether an SDK client has announced a long message that has not arrived yet. */

@@ -338,6 +338,8 @@ class Client implements ConnectionSink {
   /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
   received(data: string | Bytes): unknown {
     if (this.envelope === undefined) return this.#message(data);
+    // Counts the end of every upload, because `#accepts()` does not count a long reply.
+    if (this.isUploading) this.messagesIn++;
     this.isUploading = typeof data !== "string" && isLong(data);
     if (this.isUploading) return;
     if (typeof data === "string" || data[0] === KIND.message) {

@@ -70,3 +70,22 @@ test.each([
     await slow.client.closed;
   },
 );
+
+test("after a long reply has arrived, a shutdown waits five more seconds for the message behind it", async () => {
+  await using slow = await slowClient();
+  slow.client.onRequest(() => "x".repeat(40_000));
+  slow.cluster.request(slow.client.connectionId, "", { timeoutMs: 100 }).catch(() => {});
+  await until("the client has replied", () => slow.inTransit.length === 2);
+  slow.client.send("short");
+  slow.pass(1);
+  await slow.untilUploading(true);
+  await slow.clock.advance(100);
+  void slow.cluster.shutdown();
+  await slow.clock.advance(9_000);
+  slow.pass(1);
+  await slow.untilUploading(false);
+  await slow.clock.advance(4_000);
+  slow.pass();
+  await slow.client.closed;
+  expect(slow.heard).toEqual(["short"]);
+});
