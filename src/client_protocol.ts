@@ -15,7 +15,7 @@
  *                                                        connects to `redirect`, or, if that is null, to any
  *                                                        URL that it knows
  *   pong       7                                         node → client: answers a ping. Also sent as a
- *                                                        heartbeat while the node has paused reading
+ *                                                        heartbeat when pings cannot reach the node
  *   renew      8                                         the client's authorization expires soon: the client
  *                                                        answers with a `renewal`
  *   long       9 | bytes u32                             both ways: a long message follows. The client extends

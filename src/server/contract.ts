@@ -41,8 +41,8 @@ export interface UpgradeOptions {
   /** The subprotocol to answer with. It must be one that the client offers. */
   readonly protocol?: string | undefined;
   /**
-   * A message that tells an SDK client that the server is alive. The server sends it to throttled clients,
-   * because it does not read their pings and so cannot answer them.
+   * A message that tells an SDK client that the server is alive. The server sends it to clients whose pings it
+   * cannot read in time: throttled clients, and clients whose pings may wait behind a slow upload.
    */
   readonly heartbeat?: Bytes | undefined;
   /** Whether the remote end is a cluster node. Nodes are exempt from `ListenOptions.limits`. */

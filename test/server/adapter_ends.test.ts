@@ -190,7 +190,8 @@ describe.each([...ADAPTERS])("sockets with %s", (adapter) => {
   });
 });
 
-test("the server keeps sending pongs to a throttled SDK client, and does not terminate its socket", async () => {
+/** Opens the socket of an SDK client. `checked()` runs heartbeat checks, and returns what they have sent. */
+function sdkSocket() {
   const sent: unknown[] = [];
   const nothing = (): void => {};
   const raw: RawSocket = {
@@ -212,16 +213,36 @@ test("the server keeps sending pongs to a throttled SDK client, and does not ter
     for (let check = 0; check < times; check++) socket.check();
     return sent;
   };
+  return { socket, clock: settings.clock, checked };
+}
+
+test("the server sends pongs to an SDK client whose pings wait behind a slow upload", () => {
+  const { socket, checked } = sdkSocket();
+  const pongsAt: number[] = [];
+  for (let check = 1; check <= 21; check++) {
+    if (check % 3 === 0) socket.heard();
+    if (checked(1).length > 0) pongsAt.push(check);
+  }
+  // The client drops the connection after ten check intervals without a pong.
+  expect(pongsAt).toEqual([7, 14, 21]);
+});
+
+test("the server sends no pongs to a silent SDK client", () => {
+  expect(sdkSocket().checked(10)).toEqual(["terminated"]);
+});
+
+test("the server keeps sending pongs to a throttled SDK client, and does not terminate its socket", async () => {
+  const { socket, clock, checked } = sdkSocket();
   for (let message = 0; message < 2; message++) socket.arrived(1, 10_000);
   // The server has stopped reading, so it cannot see the client's pings. But an SDK client disconnects after
   // four check intervals without a pong. So every `check()` sends an unsolicited pong.
   expect(checked(20)).toEqual(Array(20).fill(encodePong()));
-  await settings.clock.advance(100_000);
+  await clock.advance(100_000);
   checked(1);
   expect(checked(5)).toEqual([]);
   socket.arrived(1, 100);
   // The rate limit pauses reading again, but this pause ends before the next `check()`.
-  await settings.clock.advance(10_000);
+  await clock.advance(10_000);
   expect(checked(2)).toEqual([encodePong()]);
 });
 

@@ -87,6 +87,8 @@ export class ServerSocket implements Socket {
   #cut: Timer | undefined;
   /** The number of heartbeat checks since data last arrived from the client. */
   #silentChecks = 0;
+  /** The number of heartbeat checks since the server last sent a message. */
+  #checksSinceSend = 0;
   readonly #heartbeat: Bytes | undefined;
   /**
    * How much the client may send now. To save memory, this object is created only when the client first sends
@@ -153,6 +155,7 @@ export class ServerSocket implements Socket {
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#state !== "open") return false;
+    this.#checksSinceSend = 0;
     try {
       return this.#raw.send(data);
     } catch (thrown) {
@@ -336,11 +339,14 @@ export class ServerSocket implements Socket {
    */
   check(): void {
     if (this.#state !== "open") return;
-    // While reading is paused, the client's pings go unanswered. Send a heartbeat, so that the client knows
-    // the server is alive.
-    if (this.#wasPaused && this.#heartbeat !== undefined) this.send(this.#heartbeat);
-    this.#wasPaused = this.#paused;
     this.#silentChecks++;
+    this.#checksSinceSend++;
+    // The client's pings go unanswered while reading is paused, and while they wait behind a slow upload. Send a
+    // heartbeat, so that the client knows the server is alive.
+    const isOnlyReceiving = this.#checksSinceSend >= CHECKS_UNTIL_PING &&
+      this.#silentChecks < this.#checksSinceSend;
+    if ((this.#wasPaused || isOnlyReceiving) && this.#heartbeat !== undefined) this.send(this.#heartbeat);
+    this.#wasPaused = this.#paused;
     if (this.#silentChecks >= HEARTBEAT_CHECKS) return this.terminate();
     if (this.#silentChecks !== CHECKS_UNTIL_PING) return;
     // Restart the timeout if the ping could not be sent or reading is paused. In both cases, no pong can
