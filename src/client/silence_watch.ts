@@ -65,11 +65,12 @@ export class SilenceWatch {
   #look(): void {
     const { bufferedBytes } = this.#socket;
     // If the send buffer has shrunk, the node is reading this client's messages. The node is therefore alive,
-    // even if the ping is still queued behind those messages.
-    if (bufferedBytes < this.#bufferedBytes) this.heard();
+    // even if the ping is still queued behind those messages. An extended timeout must not get shorter, though.
+    const now = this.#clock.now();
+    if (bufferedBytes < this.#bufferedBytes && this.#heardAt < now) this.heard();
     this.#bufferedBytes = bufferedBytes;
     const pingMs = this.#timeoutMs * CLIENT_PING_SHARE;
-    let delayMs = this.#heardAt + pingMs - this.#clock.now();
+    let delayMs = this.#heardAt + pingMs - now;
     if (delayMs <= 0) {
       if (this.#looks === LOOKS) return this.#lost();
       if (this.#looks === undefined) this.#socket.send(encodePing());

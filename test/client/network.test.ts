@@ -192,6 +192,18 @@ describe("when the node sends nothing", () => {
     expect(sockets.length).toBe(1);
   });
 
+  test("a client keeps its extended heartbeat timeout when its send buffer shrinks", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    await using client = await node.connect({ clock });
+    const socket = Object.assign(node.sockets[0] as FakeSocket, { answers: false, bufferedAmount: 100 });
+    await clock.advance(16_000);
+    socket.bufferedAmount = 0;
+    socket.say(encodeLong(16_777_216));
+    await clock.advance(300_000);
+    expect(client.connected).toBe(true);
+  });
+
   test("a client whose timers run only once a minute, as in a hidden page, stays connected while the node answers", async () => {
     const clock = new SimClock();
     const slow: Clock = {
