@@ -62,7 +62,7 @@ export interface ConnectOptions {
   readonly onConnect?: ((connection: NewConnection) => unknown) | undefined;
   /**
    * How long the node may be silent before the client drops the connection and opens a new one, in
-   * milliseconds. The client pings a silent node before this timeout expires. At least 500; default 25,000.
+   * milliseconds. The client pings the node before this timeout expires. At least 500; default 25,000.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /**

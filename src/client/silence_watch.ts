@@ -21,8 +21,9 @@ export class SilenceWatch {
   readonly #socket: Pick<Socket, "bufferedBytes" | "send">;
   readonly #lost: () => void;
   #heardAt = 0;
+  #pingedAt: number;
   #bufferedBytes = 0;
-  /** How many times the client has checked for a pong. Undefined while no ping is outstanding. */
+  /** How many times the client has found the node silent. Undefined while the node is not silent. */
   #looks: number | undefined;
   #timer: Timer | undefined;
 
@@ -37,6 +38,7 @@ export class SilenceWatch {
     this.#timeoutMs = timeoutMs;
     this.#socket = socket;
     this.#lost = lost;
+    this.#pingedAt = clock.now();
     this.heard();
     this.#look();
   }
@@ -53,7 +55,7 @@ export class SilenceWatch {
   /** Pings the node now, because the network may have changed. */
   check(): void {
     if (this.#looks !== undefined) return;
-    this.#heardAt = -Infinity;
+    this.#heardAt = this.#pingedAt = -Infinity;
     this.stop();
     this.#look();
   }
@@ -70,10 +72,14 @@ export class SilenceWatch {
     if (bufferedBytes < this.#bufferedBytes && this.#heardAt < now) this.heard();
     this.#bufferedBytes = bufferedBytes;
     const pingMs = this.#timeoutMs * CLIENT_PING_SHARE;
-    let delayMs = this.#heardAt + pingMs - now;
+    if (this.#looks === LOOKS) return this.#lost();
+    // Pings even while data arrive, because the node's own ping may wait behind a slow download.
+    if (now >= this.#pingedAt + pingMs) {
+      this.#pingedAt = now;
+      this.#socket.send(encodePing());
+    }
+    let delayMs = Math.min(this.#heardAt, this.#pingedAt) + pingMs - now;
     if (delayMs <= 0) {
-      if (this.#looks === LOOKS) return this.#lost();
-      if (this.#looks === undefined) this.#socket.send(encodePing());
       this.#looks = (this.#looks ?? 0) + 1;
       delayMs = (this.#timeoutMs - pingMs) / LOOKS;
     }

@@ -204,6 +204,21 @@ describe("when the node sends nothing", () => {
     expect(client.connected).toBe(true);
   });
 
+  test.each([
+    ["many short messages", "text", 10],
+    ["one long message", encodeLong(16_777_216), 1],
+  ])("a client pings its node every 15 s while it slowly receives %s", async (_what, data, count) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    await using _client = await node.connect({ clock });
+    const socket = Object.assign(node.sockets[0] as FakeSocket, { answers: false });
+    for (let sent = 0; sent < count; sent++) {
+      socket.say(data);
+      await clock.advance(61_000 / count);
+    }
+    expect(socket.pings).toBe(4);
+  });
+
   test("a client whose timers run only once a minute, as in a hidden page, stays connected while the node answers", async () => {
     const clock = new SimClock();
     const slow: Clock = {
