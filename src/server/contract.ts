@@ -115,6 +115,9 @@ export interface ListenOptions {
    * How long a client may be silent before its socket is closed, in milliseconds. A silent client is pinged
    * before that, and every WebSocket client answers pings by itself. This timeout also applies to partially
    * received messages: see `limits.unfinishedBytes`. At least 500; default 25,000.
+   *
+   * The ping may wait behind a slow download. So a client without the SDK that receives much data on a slow
+   * network should send a message now and then.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */
