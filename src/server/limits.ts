@@ -48,7 +48,7 @@ export interface ServerLimits {
    * with the oldest unfinished message is closed with 1008. Has no effect on Bun. Default 128 MiB.
    *
    * While a client sends a message, either the next 16 KiB or the end of the message must arrive within
-   * `heartbeatTimeoutMs`. On Bun, the whole message must arrive within that time.
+   * `heartbeatTimeoutMs`. On Bun and with `Deno.serve`, the whole message must arrive within that time.
    */
   readonly unfinishedBytes?: number | false | undefined;
 }
