@@ -1,8 +1,8 @@
 import {
+  announcementOf,
   checkErrorLength,
   decodeFromClient,
   encodeHello,
-  encodeLong,
   encodeMessage,
   encodePong,
   encodeReply,
@@ -315,7 +315,8 @@ class Client implements ConnectionSink {
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
-    if (this.envelope !== undefined && data.length > LONG_BYTES) this.#socket.send(encodeLong(data.length));
+    const announcement = this.envelope === undefined ? undefined : announcementOf(data, LONG_BYTES);
+    if (announcement !== undefined) this.#socket.send(announcement);
     return this.#socket.send(data);
   }
 
@@ -337,6 +338,8 @@ class Client implements ConnectionSink {
   /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
   received(data: string | Bytes): unknown {
     if (this.envelope === undefined) return this.#message(data);
+    // Counts the end of every upload, because `#accepts()` does not count a long reply.
+    if (this.isUploading) this.messagesIn++;
     this.isUploading = typeof data !== "string" && isLong(data);
     if (this.isUploading) return;
     if (typeof data === "string" || data[0] === KIND.message) {

@@ -41,8 +41,8 @@ export interface UpgradeOptions {
   /** The subprotocol to answer with. It must be one that the client offers. */
   readonly protocol?: string | undefined;
   /**
-   * A message that tells an SDK client that the server is alive. The server sends it to throttled clients,
-   * because it does not read their pings and so cannot answer them.
+   * A message that tells an SDK client that the server is alive. The server sends it to clients whose pings it
+   * cannot read in time: throttled clients, and clients whose pings may wait behind a slow upload.
    */
   readonly heartbeat?: Bytes | undefined;
   /** Whether the remote end is a cluster node. Nodes are exempt from `ListenOptions.limits`. */
@@ -115,6 +115,9 @@ export interface ListenOptions {
    * How long a client may be silent before its socket is closed, in milliseconds. A silent client is pinged
    * before that, and every WebSocket client answers pings by itself. This timeout also applies to partially
    * received messages: see `limits.unfinishedBytes`. At least 500; default 25,000.
+   *
+   * The ping may wait behind a slow download. So a client without the SDK that receives much data on a slow
+   * network should send a message now and then.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */
