@@ -145,7 +145,10 @@ export interface User {
   readonly userId: string;
   /** Sends a message to all connections of the user, like `Channel.publish`. */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
-  /** Resolves with the connections of the user. Leaves out nodes that do not answer in time. */
+  /**
+   * Resolves with the connections of the user. Leaves out nodes that do not answer in time. Rejects with
+   * `backpressure` if too many queries are already waiting for one of the user's nodes.
+   */
   connections(): Promise<Member[]>;
   /**
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by

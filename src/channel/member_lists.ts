@@ -1,6 +1,5 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
-import { hasCode } from "../lib/errors.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
@@ -59,11 +58,9 @@ export class MemberLists {
     this.#feeds = feeds;
   }
 
-  /** Lists a user's connections. Skips overloaded and unreachable nodes. */
+  /** See `User.connections`. */
   ofUser(userId: string): Promise<Member[]> {
-    return this.#listed(userAudience(userId), (thrown) => {
-      if (hasCode(thrown, "not-running")) throw thrown;
-    });
+    return this.#listed(userAudience(userId));
   }
 
   /** See `Channel.members`. */
@@ -122,15 +119,13 @@ export class MemberLists {
     const listing = this.#listings.get(name);
     const again = (): Promise<Member[]> => this.#sharedListing(name);
     if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
-    const current = this.#listed(channelAudience(name), skipUnreachable).finally(() =>
-      this.#listings.delete(name)
-    );
+    const current = this.#listed(channelAudience(name)).finally(() => this.#listings.delete(name));
     this.#listings.set(name, { current });
     return current;
   }
 
   /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
-  async #listed(audience: string, failed: (thrown: unknown) => void): Promise<Member[]> {
+  async #listed(audience: string): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();
     const list = async (nodeId: string): Promise<void> => {
@@ -146,7 +141,7 @@ export class MemberLists {
         after = page.next;
       }
     };
-    await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(failed)));
+    await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(skipUnreachable)));
     return [...members.values()];
   }
 

@@ -562,16 +562,17 @@ describe("members", () => {
     expect(await sim.settle(second)).toBe(100);
   });
 
-  test("channels.list() rejects with `backpressure` if a node is overloaded, instead of reporting too few members", async () => {
+  test("channels.list() and user().connections() reject with `backpressure` instead of leaving out an overloaded node", async () => {
     await using it = await world();
     const { sim, a, b } = it;
-    b.connect("bob");
+    b.connect("bob", Infinity, { userId: "bob" });
     await sim.settle(b.cluster.channel("news").add("bob"));
     const count = () =>
       a.cluster.serving.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
     // At most 10,000 requests to one node may be in flight.
-    const counts = await sim.settle(Promise.all(Array.from({ length: 10_001 }, count)));
-    expect([...new Set(counts)]).toEqual([1, "backpressure"]);
+    const counts = Promise.all(Array.from({ length: 10_001 }, count));
+    expect(await sim.settle(codeOf(a.cluster.user("bob").connections()))).toBe("backpressure");
+    expect([...new Set(await sim.settle(counts))]).toEqual([1, "backpressure"]);
   });
 
   test("on shutdown, pending members() and list() calls reject instead of returning incomplete results", async () => {
