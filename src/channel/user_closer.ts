@@ -54,22 +54,22 @@ export class UserCloser {
   async close(request: CloseRequest): Promise<number> {
     checkClose(request.code, request.reason);
     await this.#joined();
-    const closeAt = async (nodeId: string, requests: ChannelRequests): Promise<number> => {
-      try {
-        return await requests.call(nodeId, "close", request) as number;
-      } catch (thrown) {
-        if (hasCode(thrown, "not-running")) throw thrown;
-        return 0;
-      }
-    };
     const audience = userAudience(request.userId);
     const [owners, awaited] = [this.#audiences.knownNodesOf(audience), this.#audiences.nodesOf(audience)];
     // Uses a separate timer. A request timeout would cancel a queued request, and the peer would never get it.
     const givenUp = Promise.withResolvers<number>();
     const timer = this.#clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
-    const closing = [this.#links, ...this.#links.sessions()].map(({ nodeId }) => {
-      const closed = closeAt(nodeId, owners.includes(nodeId) ? this.#requests : this.#notices);
-      return awaited.includes(nodeId) ? closed : Promise.race([closed, givenUp.promise]);
+    const closing = [this.#links, ...this.#links.sessions()].map(async ({ nodeId }) => {
+      const requests = owners.includes(nodeId) ? this.#requests : this.#notices;
+      const closed = requests.call(nodeId, "close", request) as Promise<number>;
+      const isAwaited = awaited.includes(nodeId);
+      try {
+        return await (isAwaited ? closed : Promise.race([closed, givenUp.promise]));
+      } catch (thrown) {
+        if (isAwaited && hasCode(thrown, "backpressure")) throw thrown;
+        if (hasCode(thrown, "not-running")) throw thrown;
+        return 0;
+      }
     });
     const counts = await Promise.all(closing).finally(() => timer.cancel());
     return counts.reduce((sum, count) => sum + count, 0);

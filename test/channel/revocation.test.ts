@@ -4,6 +4,7 @@ import { flotillaRoutes, type Identity } from "../../mod.ts";
 import { encodeRenewal, encodeRequest, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
+import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -107,6 +108,18 @@ describe("user().close()", () => {
     await sim.clock.advance(10);
     for (let id = 0; id < 10_000; id++) a.cluster.user(`${id}`).close().catch(() => {});
     expect(await sim.settle(a.cluster.user("eve").close())).toBe(1);
+  });
+
+  test("user().close() rejects with `backpressure` if it cannot send its request to the user's node", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("1", Infinity, { userId: "ann" });
+    const eve = b.connect("2", Infinity, { userId: "eve" });
+    await sim.clock.advance(10);
+    // At most 10,000 requests to one node may be in flight.
+    for (let count = 0; count < 10_000; count++) a.cluster.user("ann").close().catch(() => {});
+    const code = await sim.settle(codeOf(a.cluster.user("eve").close()));
+    expect([code, eve.closedWith]).toEqual(["backpressure", undefined]);
   });
 });
 

@@ -639,6 +639,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "does not prevent closing a user of a peer that is sending a snapshot",
   },
   {
+    harm: "user().close() resolves although it has not told the user's node",
+    file: "src/channel/user_closer.ts",
+    guard: 'if (isAwaited && hasCode(thrown, "backpressure")) throw thrown;',
+    instead: "",
+    testFile: "test/channel/revocation.test.ts",
+    testName: "if it cannot send its request to the user's node",
+  },
+  {
     harm: "one client fills the tables of all nodes with subscriptions",
     file: "src/channel/audiences.ts",
     guard: "if (earlier === undefined && channels >= connectionChannelsMax) {",
