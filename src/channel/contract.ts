@@ -90,8 +90,9 @@ export interface Channel {
   /**
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication. Rejects with `not-found` if no node has
-   * the connection, and with `backpressure` if the connection is in too many channels. May also reject with
-   * `invalid-option`, `too-large`, `node-lost`, `timeout` or `not-running`.
+   * the connection, and with `backpressure` if the connection is in too many channels, or if 10,000 calls of
+   * `add()` and `remove()` are already waiting for its node. May also reject with `invalid-option`, `too-large`,
+   * `node-lost`, `timeout` or `not-running`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
@@ -100,7 +101,8 @@ export interface Channel {
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
    * Ends a connection's subscription and revokes its right to publish in the channel. Resolves with false if
-   * the connection was not subscribed. May reject with `node-lost`, `timeout` or `not-running`.
+   * the connection was not subscribed. May reject with `backpressure` (see `add`), `node-lost`, `timeout` or
+   * `not-running`.
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has
