@@ -6,8 +6,11 @@ export const HEARTBEAT_MS = 2_000;
 export const FRAME_BYTES_MAX = 32_768;
 /** Replication to a peer pauses while this many bytes are queued on the session's control lane. */
 export const LANE_PENDING_BYTES_MAX = 262_144;
-/** The delay before sending the remaining changes to a peer whose lane was congested, in ms. */
-export const BEHIND_POLL_MS = 20;
+/**
+ * The delay before sending the remaining changes to a peer whose lane was congested, in ms. Together with
+ * `LANE_PENDING_BYTES_MAX`, it limits a snapshot to about 50 MB a second.
+ */
+export const BEHIND_POLL_MS = 5;
 /**
  * The maximum number of bytes that the change log retains for lagging peers: enough for about 200,000
  * registrations. A peer that needs older changes gets a snapshot of all claims.

@@ -30,3 +30,20 @@ test("confirmed() resolves only when every peer has either confirmed or gone dow
   await Promise.resolve();
   expect(confirmed).toBe(100);
 });
+
+test("a fast link carries a snapshot at 40 MB a second, so that a new node can learn a large table while it joins", async () => {
+  const clock = new SimClock();
+  const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+  const replication = new Replication(1, claims, clock, silentLogger);
+  for (let count = 0; count < 2_000; count++) claims.put(`room:${count}`, 1, "x".repeat(1_000));
+  let [sentBytes, acknowledgedBytes] = [0, 0];
+  const send = (_lane: number, _port: number, frame: Uint8Array): string => {
+    sentBytes += frame.byteLength;
+    clock.timer(1, () => void (acknowledgedBytes += frame.byteLength));
+    return "sent";
+  };
+  const pendingBytes = (): number => sentBytes - acknowledgedBytes;
+  replication.up({ nodeId: "b", pendingBytes, send } as unknown as Session);
+  await clock.advance(50);
+  expect(acknowledgedBytes).toBeGreaterThan(2_000_000);
+});
