@@ -155,8 +155,8 @@ export interface User {
   /**
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
    * default. If a node does not answer in time, its connections are not counted and may still be open.
-   * Rejects with `backpressure` if 10,000 calls are already waiting for a node that may have connections of the
-   * user. Those connections stay open, so call again.
+   * Rejects with `backpressure` if 10,000 calls are already waiting for one node. The user may then still be
+   * connected to that node, so call again.
    *
    * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
    * reconnecting SDK client retries a refused handshake unless the code is 4001. The call waits at most 500 ms

@@ -1,11 +1,10 @@
 import type { Clock } from "../lib/clock.ts";
-import { hasCode } from "../lib/errors.ts";
 import type { Links } from "../link/contract.ts";
 import { checkClose } from "../router/checks.ts";
 import type { Joined } from "../router/contract.ts";
 import type { NodeRequestsContext } from "../router/node_requests.ts";
 import { type Audiences, userAudience } from "./audiences.ts";
-import { ChannelRequests } from "./channel_requests.ts";
+import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import { CLOSE_NOTICES_PORT, CLOSE_REQUESTS_PORT } from "./contract.ts";
 import type { Close, RecentCloses } from "./recent_closes.ts";
 
@@ -62,12 +61,10 @@ export class UserCloser {
     const closing = [this.#links, ...this.#links.sessions()].map(async ({ nodeId }) => {
       const requests = owners.includes(nodeId) ? this.#requests : this.#notices;
       const closed = requests.call(nodeId, "close", request) as Promise<number>;
-      const isAwaited = awaited.includes(nodeId);
       try {
-        return await (isAwaited ? closed : Promise.race([closed, givenUp.promise]));
+        return await (awaited.includes(nodeId) ? closed : Promise.race([closed, givenUp.promise]));
       } catch (thrown) {
-        if (isAwaited && hasCode(thrown, "backpressure")) throw thrown;
-        if (hasCode(thrown, "not-running")) throw thrown;
+        skipUnreachable(thrown);
         return 0;
       }
     });

@@ -82,6 +82,7 @@ describe("user().close()", () => {
     await using it = await world();
     const { sim, a, b } = it;
     await sim.settle(b.cluster.shutdown());
+    await sim.clock.runUntil(() => a.events.includes("down b left"));
     const handshakes = [await handshake(a, { userId: "0" }), await handshake(a, {})];
     await sim.settle(Promise.all(Array.from({ length: 10_001 }, (_, id) => a.cluster.user(`${id}`).close())));
     handshakes.push(await handshake(a, { userId: "0" }));
@@ -120,6 +121,13 @@ describe("user().close()", () => {
     for (let count = 0; count < 10_000; count++) a.cluster.user("ann").close().catch(() => {});
     const code = await sim.settle(codeOf(a.cluster.user("eve").close()));
     expect([code, eve.closedWith]).toEqual(["backpressure", undefined]);
+  });
+
+  test("user().close() rejects with `backpressure` if it cannot tell a node that may be in a handshake with the user", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    for (let id = 0; id < 10_000; id++) a.cluster.user(`${id}`).close().catch(() => {});
+    expect(await sim.settle(codeOf(a.cluster.user("eve").close()))).toBe("backpressure");
   });
 });
 

@@ -641,7 +641,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "user().close() resolves although it has not told the user's node",
     file: "src/channel/user_closer.ts",
-    guard: 'if (isAwaited && hasCode(thrown, "backpressure")) throw thrown;',
+    guard: "skipUnreachable(thrown);",
     instead: "",
     testFile: "test/channel/revocation.test.ts",
     testName: "if it cannot send its request to the user's node",
