@@ -90,8 +90,9 @@ export interface Channel {
   /**
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication. Rejects with `not-found` if no node has
-   * the connection, and with `backpressure` if the connection is in too many channels. May also reject with
-   * `invalid-option`, `too-large`, `node-lost`, `timeout` or `not-running`.
+   * the connection, and with `backpressure` if the connection is in too many channels, or if 10,000 calls of
+   * `add()` and `remove()` are already waiting for its node. May also reject with `invalid-option`, `too-large`,
+   * `node-lost`, `timeout` or `not-running`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
@@ -100,7 +101,8 @@ export interface Channel {
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
    * Ends a connection's subscription and revokes its right to publish in the channel. Resolves with false if
-   * the connection was not subscribed. May reject with `node-lost`, `timeout` or `not-running`.
+   * the connection was not subscribed. May reject with `backpressure` (see `add`), `node-lost`, `timeout` or
+   * `not-running`.
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has
@@ -145,11 +147,16 @@ export interface User {
   readonly userId: string;
   /** Sends a message to all connections of the user, like `Channel.publish`. */
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
-  /** Resolves with the connections of the user. Leaves out nodes that do not answer in time. */
+  /**
+   * Resolves with the connections of the user. Leaves out nodes that do not answer in time. Rejects with
+   * `backpressure` if too many queries are already waiting for one of the user's nodes.
+   */
   connections(): Promise<Member[]>;
   /**
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
    * default. If a node does not answer in time, its connections are not counted and may still be open.
+   * Rejects with `backpressure` if 10,000 calls are already waiting for one node. The user may then still be
+   * connected to that node, so call again.
    *
    * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
    * reconnecting SDK client retries a refused handshake unless the code is 4001. The call waits at most 500 ms
