@@ -142,6 +142,7 @@ export class ServerConnection implements StreamFeedback {
   #upload(data: string | Bytes): boolean {
     const announcement = announcementOf(data, LONG_UPLOAD_BYTES);
     if (announcement !== undefined) this.#socket.send(announcement);
+    this.#watch.sent(data);
     return this.#socket.send(data);
   }
 

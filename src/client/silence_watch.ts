@@ -10,6 +10,8 @@ import type { Socket } from "../lib/socket.ts";
 const LOOKS = 2;
 /** The slowest transfer rate tolerated for a long message, in bytes per millisecond (256 kbit/s). */
 const SLOW_BYTES_PER_MS = 32;
+/** The client assumes that a message is in transit for at most this many milliseconds. */
+const UPLOAD_MS_MAX = 60_000;
 
 /**
  * Detects a dead connection: the socket is still open, but the node no longer responds. See
@@ -22,6 +24,11 @@ export class SilenceWatch {
   readonly #lost: () => void;
   #heardAt = 0;
   #pingedAt: number;
+  /**
+   * When a slow network will have carried everything that the client has sent. `bufferedBytes` cannot tell,
+   * because it does not include the buffers of the kernel and of proxies.
+   */
+  #uploadedAt = -Infinity;
   #bufferedBytes = 0;
   /** How many times the client has found the node silent. Undefined while the node is not silent. */
   #looks: number | undefined;
@@ -52,10 +59,22 @@ export class SilenceWatch {
     this.#looks = undefined;
   }
 
-  /** Pings the node now, because the network may have changed. */
+  /** Must be called whenever the client sends a message, a request or a reply. */
+  sent(data: string | Uint8Array): void {
+    // A UTF-16 unit has at most three bytes in UTF-8.
+    const bytes = typeof data === "string" ? data.length * 3 : data.length;
+    const now = this.#clock.now();
+    const uploadedAt = Math.max(this.#uploadedAt, now) + bytes / SLOW_BYTES_PER_MS;
+    this.#uploadedAt = Math.min(uploadedAt, now + UPLOAD_MS_MAX);
+  }
+
+  /** Pings the node now and shortens the timeout, because the network may have changed. */
   check(): void {
-    if (this.#looks !== undefined) return;
-    this.#heardAt = this.#pingedAt = -Infinity;
+    // No pong can arrive before the end of an announced download.
+    if (this.#looks !== undefined || this.#heardAt > this.#clock.now()) return;
+    // The ping waits behind an upload, so the node counts as silent only from the end of that upload.
+    this.#heardAt = Math.min(this.#heardAt, this.#uploadedAt - this.#timeoutMs * CLIENT_PING_SHARE);
+    this.#pingedAt = -Infinity;
     this.stop();
     this.#look();
   }

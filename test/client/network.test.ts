@@ -248,6 +248,23 @@ describe("when the node sends nothing", () => {
     expect(sockets.length).toBe(2);
   });
 
+  test.each([
+    ["download", (_client: FlotillaClient, socket: FakeSocket) => socket.say(encodeLong(1_000_000))],
+    ["upload", (client: FlotillaClient) => client.send(new Uint8Array(1_000_000))],
+  ])("a switch to another page does not shorten the timeout during a slow %s", async (_what, begin) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    await using client = await node.connect({ clock });
+    const socket = Object.assign(node.sockets[0] as FakeSocket, { answers: false });
+    begin(client, socket);
+    await clock.advance(1_000);
+    window.dispatchEvent(new Event("visibilitychange"));
+    await clock.advance(23_000);
+    expect(client.connected).toBe(true);
+    await clock.advance(33_000);
+    expect(client.connected).toBe(false);
+  });
+
   test("unanswered pings do not make a client disconnect while it is sending a long message", async () => {
     const { sockets } = await silentFor(600_000, (socket) => {
       socket.answers = false;
