@@ -238,6 +238,9 @@ export interface FlotillaClient extends AsyncDisposable {
    * Closes the client permanently. Messages that are already in the socket's buffer are still sent. Streams
    * that have not arrived completely fail with `node-lost`. `code` may be 1000 (the default) or 3000 to 4999;
    * other codes become 4000. `reason` is cut to 123 bytes of UTF-8.
+   *
+   * Await `closed` before the process ends. If the node does not answer, that takes five seconds, or about a
+   * minute if the client has just sent much data.
    */
   close(code?: number, reason?: string): void;
 }

@@ -102,7 +102,8 @@ class Attempt {
     }
     webSocket.removeEventListener("close", this.#onClose);
     const { clock, logger } = this.#settings;
-    this.#socket = wrapWebSocket(webSocket, () => this.#socketEvents(), clock, logger, true);
+    const isSending = (): boolean => this.#connection?.isSendingRest === true;
+    this.#socket = wrapWebSocket(webSocket, () => this.#socketEvents(), clock, logger, isSending);
   };
 
   #socketEvents(): SocketEvents {

@@ -111,6 +111,14 @@ export class ServerConnection implements StreamFeedback {
     return this.#closedHere;
   }
 
+  /**
+   * Whether messages that were sent before `close()` may still be in transit. The socket must stay open for them
+   * even if the kernel has taken them, because the kernel discards them when a pong arrives for a closed socket.
+   */
+  get isSendingRest(): boolean {
+    return this.#closedHere && this.#watch.isUploading;
+  }
+
   /** Passes all held events to `events`, and then every further event when it occurs. */
   start(events: ConnectionEvents): void {
     this.#events = events;

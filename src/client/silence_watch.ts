@@ -50,6 +50,11 @@ export class SilenceWatch {
     this.#look();
   }
 
+  /** Whether a slow network would still be carrying what the client has sent. */
+  get isUploading(): boolean {
+    return this.#uploadedAt > this.#clock.now();
+  }
+
   /**
    * Must be called whenever a message arrives. `bytesToCome` is the length of the next message if the node has
    * announced a long one.

@@ -64,18 +64,18 @@ export interface SocketEvent {
  * logged and the socket closes with 1011. If there is a `drain` handler, a timer polls `bufferedAmount` while
  * bytes are buffered.
  *
- * A closing socket is terminated after 5 s. If `sendsAll` is true, this timeout restarts as long as the
- * socket's buffer keeps draining. Servers must not set `sendsAll`, because a client that reads slowly could
- * hold its socket and buffer indefinitely.
+ * A closing socket is terminated after 5 s. If `isSending` is given, this timeout restarts as long as that
+ * function returns true or the socket's buffer keeps draining. Servers must not pass `isSending`, because a
+ * client that reads slowly could hold its socket and buffer indefinitely.
  */
 export function wrapWebSocket(
   ws: StandardWebSocket,
   open: (socket: Socket) => SocketEvents,
   clock: Clock,
   logger: Logger = silentLogger,
-  sendsAll = false,
+  isSending?: () => boolean,
 ): Socket {
-  return new StandardSocket(ws, open, clock, logger, sendsAll);
+  return new StandardSocket(ws, open, clock, logger, isSending);
 }
 
 class StandardSocket implements Socket {
@@ -84,7 +84,7 @@ class StandardSocket implements Socket {
   readonly #events: SocketEvents | undefined;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #sendsAll: boolean;
+  readonly #isSending: (() => boolean) | undefined;
   #state: "open" | "closing" | "closed" = "open";
   #closeTimer: Timer | undefined;
   #drainTimer: Timer | undefined;
@@ -95,12 +95,12 @@ class StandardSocket implements Socket {
     open: (socket: Socket) => SocketEvents,
     clock: Clock,
     logger: Logger,
-    sendsAll: boolean,
+    isSending: (() => boolean) | undefined,
   ) {
     this.#ws = ws;
     this.#clock = clock;
     this.#logger = logger;
-    this.#sendsAll = sendsAll;
+    this.#isSending = isSending;
     ws.binaryType = "arraybuffer";
     ws.addEventListener("message", this.#onMessage);
     ws.addEventListener("close", this.#onClose);
@@ -146,8 +146,10 @@ class StandardSocket implements Socket {
 
   #awaitClose(): void {
     const { bufferedAmount } = this.#ws;
+    const wasSending = this.#isSending?.() === true;
     this.#closeTimer = this.#clock.timer(CLOSE_TIMEOUT_MS, () => {
-      if (this.#sendsAll && this.#ws.bufferedAmount < bufferedAmount) this.#awaitClose();
+      const isDraining = this.#isSending !== undefined && this.#ws.bufferedAmount < bufferedAmount;
+      if (wasSending || isDraining) this.#awaitClose();
       else this.terminate();
     });
   }

@@ -113,6 +113,24 @@ test("calls of reconnect() do not lengthen the pause after the next lost connect
   expect([connected, attempts]).toEqual([true, [2]]);
 });
 
+test.each([[1, 5_000], [1_000_000, 40_000], [10_000_000, 65_000]])(
+  "after a client has sent %d bytes, close() waits up to %d ms for the node to read them",
+  async (bytes, ms) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock });
+    // The send buffer shows no progress, and the node does not answer the close frame.
+    Object.assign(node.sockets[0] as FakeSocket, { close() {} });
+    client.send(new Uint8Array(bytes));
+    await clock.advance(1);
+    const closedAt = client.closed.then(() => clock.now());
+    const startedAt = clock.now();
+    client.close();
+    await clock.advance(100_000);
+    expect(await closedAt - startedAt).toBe(ms);
+  },
+);
+
 describe("when a handshake stalls in the network", () => {
   /** Makes the client abandon one attempt, and waits `ms`. Returns how many closes with 4409 it then survives. */
   async function replacementsSurvived(end: "timeout" | "reconnect()", ms: number): Promise<number> {

@@ -57,7 +57,7 @@ function wrapped(events: Partial<SocketEvents> = {}, sendsAll = false) {
     }),
     clock,
     silentLogger,
-    sendsAll,
+    sendsAll ? () => false : undefined,
   );
   return { clock, ws, lines, socket };
 }
@@ -116,7 +116,7 @@ describe("wrapWebSocket", () => {
     expect(lines).toEqual(["close 1006 "]);
   });
 
-  test("`sendsAll` extends the 5 s close timeout of a wrapped WebSocket while its buffer is draining", async () => {
+  test("passing `isSending` extends the 5 s close timeout of a wrapped WebSocket while its buffer is draining", async () => {
     for (const sendsAll of [true, false]) {
       const { clock, ws, lines, socket } = wrapped({ drain() {} }, sendsAll);
       socket.send(new Uint8Array(1_000));
