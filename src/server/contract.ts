@@ -117,7 +117,7 @@ export interface ListenOptions {
    * received messages: see `limits.unfinishedBytes`. At least 500; default 25,000.
    *
    * The ping may wait behind a slow download. So a client without the SDK that receives much data on a slow
-   * network should send a message now and then.
+   * network should send a message now and then. With `Deno.serve`, an SDK client may be silent 1.4 times as long.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */

@@ -1,5 +1,6 @@
 /** Lets a node's routes accept WebSockets in an app served by `Deno.serve` or `Bun.serve`. */
 import { FlotillaError } from "../lib/errors.ts";
+import { NODE_PING_SHARE } from "../lib/heartbeat.ts";
 import { isLoopback } from "../lib/loopback.ts";
 import type { StandardWebSocket } from "../lib/standard_socket.ts";
 import type { ClientOptions, ClientSettings, ServerEnv } from "./contract.ts";
@@ -184,7 +185,10 @@ function upgradeOnDeno(
   settings: ClientSettings,
 ): Response | undefined {
   const { Deno: deno } = globalThis as unknown as DenoGlobals;
-  const idleTimeout = Math.ceil(settings.heartbeatTimeoutMs / 1_000);
+  // Deno pings after half of `idleTimeout`, and its ping may wait behind a slow download. So an SDK client must
+  // get the time to ping first.
+  const share = wanted.heartbeat === undefined ? 1 : 2 * NODE_PING_SHARE;
+  const idleTimeout = Math.ceil(settings.heartbeatTimeoutMs * share / 1_000);
   let upgraded: ReturnType<typeof deno.upgradeWebSocket>;
   try {
     upgraded = deno.upgradeWebSocket(request, { idleTimeout });
