@@ -60,8 +60,11 @@ export class SilenceWatch {
    * announced a long one.
    */
   heard(bytesToCome = 0): void {
-    this.#heardAt = this.#clock.now() + bytesToCome / SLOW_BYTES_PER_MS;
+    const now = this.#clock.now();
+    this.#heardAt = now + bytesToCome / SLOW_BYTES_PER_MS;
     this.#looks = undefined;
+    // In a hidden page, the timer may fire a minute late.
+    this.#pingIfDue(now);
   }
 
   /** Must be called whenever the client sends a message, a request or a reply. */
@@ -88,6 +91,13 @@ export class SilenceWatch {
     this.#timer?.cancel();
   }
 
+  /** Pings even while data arrive, because the node's own ping may wait behind a slow download. */
+  #pingIfDue(now: number): void {
+    if (now < this.#pingedAt + this.#timeoutMs * CLIENT_PING_SHARE) return;
+    this.#pingedAt = now;
+    this.#socket.send(encodePing());
+  }
+
   #look(): void {
     const { bufferedBytes } = this.#socket;
     // If the send buffer has shrunk, the node is reading this client's messages. The node is therefore alive,
@@ -97,11 +107,7 @@ export class SilenceWatch {
     this.#bufferedBytes = bufferedBytes;
     const pingMs = this.#timeoutMs * CLIENT_PING_SHARE;
     if (this.#looks === LOOKS) return this.#lost();
-    // Pings even while data arrive, because the node's own ping may wait behind a slow download.
-    if (now >= this.#pingedAt + pingMs) {
-      this.#pingedAt = now;
-      this.#socket.send(encodePing());
-    }
+    this.#pingIfDue(now);
     let delayMs = Math.min(this.#heardAt, this.#pingedAt) + pingMs - now;
     if (delayMs <= 0) {
       this.#looks = (this.#looks ?? 0) + 1;

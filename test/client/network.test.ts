@@ -257,6 +257,24 @@ describe("when the node sends nothing", () => {
     client.close();
   });
 
+  test("a client whose timers are late, as in a hidden page, still pings every 15 s while messages arrive", async () => {
+    const clock = new SimClock();
+    const late: Clock = {
+      now: () => clock.now(),
+      wallTime: () => clock.wallTime(),
+      timer: (delayMs, fire) => clock.timer(Math.max(delayMs, 60_000), fire),
+    };
+    const node = new FakeNode();
+    await using _client = await node.connect({ clock: late });
+    const socket = Object.assign(node.sockets[0] as FakeSocket, { answers: false });
+    for (let seconds = 0; seconds < 50; seconds++) {
+      await clock.advance(1_000);
+      socket.say("text");
+    }
+    await clock.advance(10_000);
+    expect(socket.pings).toBe(4);
+  });
+
   test("a client pings its node when the user comes back to the page, and reconnects if no answer arrives within 10 s", async () => {
     const { sockets } = await silentFor(11_000, (socket) => {
       socket.answers = false;
