@@ -141,6 +141,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a client has to wait if it sends faster than limits.messagesPerSecond, and other clients do not",
   },
   {
+    harm: "a client floods a node with announcements of long messages",
+    file: "src/server/sockets/pace.ts",
+    guard: "isAnnouncement && !this.#wasAnnouncement",
+    instead: "isAnnouncement",
+    testFile: "test/server/adapter_ends.test.ts",
+    testName: "announcements without a message count towards messagesPerSecond",
+  },
+  {
     harm: "one client blocks a node for seconds with messages that are slow to handle",
     file: "src/server/sockets/pace.ts",
     guard: "Math.min(now, this.#lateAt)",

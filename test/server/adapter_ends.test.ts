@@ -1,10 +1,10 @@
 /** Tests how the current runtime's adapter closes sockets and listeners. */
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { encodePong } from "../../src/client_protocol.ts";
+import { encodeLong, encodePong } from "../../src/client_protocol.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { resolveLimits } from "../../src/server/limits.ts";
+import { resolveLimits, type ServerLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import { Pace } from "../../src/server/sockets/pace.ts";
 import { type RawSocket, ServerSocket } from "../../src/server/sockets/server_socket.ts";
@@ -191,7 +191,7 @@ describe.each([...ADAPTERS])("sockets with %s", (adapter) => {
 });
 
 /** Opens the socket of an SDK client. `checked()` runs heartbeat checks, and returns what they have sent. */
-function sdkSocket() {
+function sdkSocket(limits: ServerLimits = { bytesPerSecond: 100 }) {
   const sent: unknown[] = [];
   const nothing = (): void => {};
   const raw: RawSocket = {
@@ -204,8 +204,8 @@ function sdkSocket() {
     resume: nothing,
   };
   const settings = { clock: new SimClock(), logger: silentLogger };
-  const pace = new Pace(settings.clock, resolveLimits({ bytesPerSecond: 100 }));
-  const upgrade = { open: () => NO_EVENTS, messageBytesMax: 1, heartbeat: encodePong(), visit: undefined };
+  const pace = new Pace(settings.clock, resolveLimits(limits));
+  const upgrade = { open: () => NO_EVENTS, messageBytesMax: 9, heartbeat: encodePong(), visit: undefined };
   const socket = new ServerSocket(raw, upgrade, settings, pace, nothing);
   socket.start();
   const checked = (times: number): unknown[] => {
@@ -225,6 +225,27 @@ test("the server sends pongs to an SDK client whose pings wait behind a slow upl
   }
   // The client drops the connection after ten check intervals without a pong.
   expect(pongsAt).toEqual([7, 14, 21]);
+});
+
+/** Whether the server throttles a client that sends `frames` 15 times a second, with a limit of 20 messages. */
+async function isThrottledBy(...frames: readonly (string | Uint8Array<ArrayBuffer>)[]): Promise<boolean> {
+  const { socket, clock } = sdkSocket({ messagesPerSecond: 20 });
+  for (let sent = 0; sent < 30 && !socket.isPaused; sent++) {
+    await clock.advance(66);
+    for (const frame of frames) {
+      socket.arrived(1, frame.length);
+      socket.received(frame);
+    }
+  }
+  return socket.isPaused;
+}
+
+test("a long message and its announcement count as one message towards messagesPerSecond", async () => {
+  expect(await isThrottledBy(encodeLong(40_000), "long")).toBe(false);
+});
+
+test("announcements without a message count towards messagesPerSecond", async () => {
+  expect(await isThrottledBy(encodeLong(40_000), encodeLong(40_000))).toBe(true);
 });
 
 test("the server sends no pongs to a silent SDK client", () => {

@@ -154,6 +154,7 @@ export class Allowance {
   #messages = 0;
   #bytes = 0;
   #at = Number.NEGATIVE_INFINITY;
+  #wasAnnouncement = false;
 
   constructor(pace: Pace) {
     this.#pace = pace;
@@ -168,6 +169,15 @@ export class Allowance {
     this.#bytes -= bytes;
     // `use()` runs for every message, so it avoids reading the clock until the allowance is used up.
     return this.#messages >= 0 && this.#bytes >= 0 ? 0 : this.#refill();
+  }
+
+  /**
+   * Must be called for each message of an SDK client. Refunds the announcement of a long message, so that the
+   * two count as one message.
+   */
+  received(isAnnouncement: boolean): void {
+    if (isAnnouncement && !this.#wasAnnouncement) this.#messages++;
+    this.#wasAnnouncement = isAnnouncement;
   }
 
   #refill(): number {

@@ -1,3 +1,4 @@
+import { isLong } from "../../client_protocol.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
 import { cutReason, sendableCode } from "../../lib/close_frame.ts";
@@ -249,6 +250,7 @@ export class ServerSocket implements Socket {
   received(data: string | Uint8Array<ArrayBuffer>): void {
     if (this.#state !== "open") return;
     this.#silentChecks = 0;
+    if (this.#heartbeat !== undefined) this.#allowance?.received(typeof data !== "string" && isLong(data));
     if (this.#postpone(data)) return;
     this.#handleBacklog(Infinity);
     if (this.#state === "open") this.#handleMessage(data);
