@@ -45,10 +45,11 @@ export interface ServerLimits {
   readonly messageBytes?: number | undefined;
   /**
    * The memory limit for unfinished (partially received) messages, in bytes. When it is exceeded, the client
-   * with the oldest unfinished message is closed with 1008. Has no effect on Bun. Default 128 MiB.
+   * with the oldest unfinished message is closed with 1008. Has no effect on Bun, with `Deno.serve`
+   * and with `acceptor()`. Default 128 MiB.
    *
    * While a client sends a message, either the next 16 KiB or the end of the message must arrive within
-   * `heartbeatTimeoutMs`. On Bun and with `Deno.serve`, the whole message must arrive within that time.
+   * `heartbeatTimeoutMs`. In the three cases above, the whole message must arrive within that time.
    */
   readonly unfinishedBytes?: number | false | undefined;
 }
