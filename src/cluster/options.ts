@@ -189,7 +189,8 @@ export interface ClusterOptions {
   /**
    * Whether this node moves some of its clients away when another node starts or calls `undrain()`. This node
    * moves clients only while its client count is significantly above the cluster's average. It moves at most
-   * 100 clients a second, and each client at most once per rebalancing. Default false.
+   * 100 clients a second, and each client at most once per rebalancing. A moved SDK client has 30 seconds to send
+   * the rest of its messages. Default false.
    */
   readonly rebalance?: boolean | undefined;
   /**

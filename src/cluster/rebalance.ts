@@ -93,6 +93,8 @@ export class Rebalance {
       if (next.done === true || next.value.handle > this.#lastHandle) return void (this.#lastHandle = 0);
       const { connectionId, details: { endpoint, ownId }, outbox } = next.value;
       if (!outbox.open || outbox.openRequests > 0 || streams.isBusy(outbox)) continue;
+      // A slow upload could outlast the time that a redirected client gets for its last messages.
+      if (outbox.sink.isUploading === true) continue;
       const url = redirects.urlAt(target, endpoint, ownId ? connectionId : null);
       if (!redirects.canSend(outbox.sink, url)) continue;
       redirects.send(next.value, url);

@@ -553,6 +553,18 @@ describe("a node with the option rebalance", () => {
     for (const [, told] of crowd.told) expect(told).toHaveLength(1);
     await sim.stop();
   });
+
+  test("a node with the option `rebalance` does not move a client that is sending a long message", async () => {
+    const sim = new SimCluster(84);
+    const crowd = new Crowd(sim);
+    const a = await crowd.node("a", { rebalance: true });
+    Object.assign(crowd.connect(a, "uploader"), { isUploading: true });
+    for (let index = 0; index < 30; index++) crowd.connect(a, `client-${index}`);
+    await crowd.node("b");
+    await sim.clock.advance(5_000);
+    expect([crowd.told.has("uploader"), crowd.told.has("client-0")]).toEqual([false, true]);
+    await sim.stop();
+  });
 });
 
 describe("streams to clients of a leaving node", () => {
