@@ -122,7 +122,7 @@ export class Channel implements ClientChannel {
     return JSON.parse(await this.#ask(TOPIC.publish, encodePublish(this.name, data), options) as string);
   }
 
-  async members(): Promise<Member[]> {
+  async members(options?: RequestOptions): Promise<Member[]> {
     // Records the joins and leaves that happen while the request is in flight, to apply them to the returned
     // list. `changes` holds the latest event per user or anonymous connection: the member for `join`, null
     // for `leave`.
@@ -136,7 +136,7 @@ export class Channel implements ClientChannel {
     const stopClearing = this.#events.on("connected", () => changes.clear());
     try {
       const listed: Member[] = JSON.parse(
-        await this.#ask(TOPIC.members, this.name).finally(stopClearing) as string,
+        await this.#ask(TOPIC.members, this.name, options).finally(stopClearing) as string,
       );
       // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
       // Otherwise, the application could get a `join` event, and then an older list without that member.

@@ -298,6 +298,17 @@ test.each([1, 2, 3, 4])(
   },
 );
 
+test("members() waits as long as timeoutMs for a list that arrives slowly", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  await using client = await node.connect({ clock });
+  const members = codeOf(client.channel("room").members({ timeoutMs: 60_000 }));
+  await clock.advance(40_000);
+  node.sockets[0]?.say(encodeReply(1, "[]"));
+  await clock.advance(0);
+  expect(await members).toBe("resolved");
+});
+
 test("members() ignores presence events from before a reconnect", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
