@@ -149,7 +149,11 @@ export class ServerConnection implements StreamFeedback {
 
   #upload(data: string | Bytes): boolean {
     const announcement = announcementOf(data, LONG_UPLOAD_BYTES);
-    if (announcement !== undefined) this.#socket.send(announcement);
+    if (announcement !== undefined) {
+      // A long request or reply counts as a message, because it may still be in transit after its timeout.
+      this.#hasSentMessages = true;
+      this.#socket.send(announcement);
+    }
     this.#watch.sent(data);
     return this.#socket.send(data);
   }

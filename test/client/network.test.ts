@@ -1,7 +1,7 @@
 /** How a client notices that the network or its node is gone, although the socket does not close. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
-import { encodeLong } from "../../src/client_protocol.ts";
+import { encodeGoodbye, encodeLong } from "../../src/client_protocol.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import type { ConnectOptions, FlotillaClient } from "../../src/client/contract.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -130,6 +130,16 @@ test.each([[1, 5_000], [1_000_000, 40_000], [10_000_000, 65_000]])(
     expect(await closedAt - startedAt).toBe(ms);
   },
 );
+
+test("a client of a leaving node keeps sending a long message whose acknowledgement has timed out", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  await using client = await node.connect({ clock });
+  const outcome = client.send(new Uint8Array(800_000), { acknowledge: true });
+  node.sockets[0]?.say(encodeGoodbye(null));
+  await clock.advance(20_000);
+  expect([await outcome, client.connected]).toEqual(["timeout", true]);
+});
 
 describe("when a handshake stalls in the network", () => {
   /** Makes the client abandon one attempt, and waits `ms`. Returns how many closes with 4409 it then survives. */
