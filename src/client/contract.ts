@@ -240,7 +240,8 @@ export interface FlotillaClient extends AsyncDisposable {
    * other codes become 4000. `reason` is cut to 123 bytes of UTF-8.
    *
    * Await `closed` before the process ends. If the node does not answer, that takes five seconds, or about a
-   * minute if the client has just sent much data.
+   * minute if the client has just sent much data. Messages that the node has not read by then may be lost, for
+   * example if it throttles the client. To be sure, first await a message with `acknowledge`.
    */
   close(code?: number, reason?: string): void;
 }
