@@ -238,6 +238,10 @@ export interface FlotillaClient extends AsyncDisposable {
    * Closes the client permanently. Messages that are already in the socket's buffer are still sent. Streams
    * that have not arrived completely fail with `node-lost`. `code` may be 1000 (the default) or 3000 to 4999;
    * other codes become 4000. `reason` is cut to 123 bytes of UTF-8.
+   *
+   * Await `closed` before the process ends. If the node does not answer, that takes five seconds, or about a
+   * minute if the client has just sent much data. Messages that the node has not read by then may be lost, for
+   * example if it throttles the client. To be sure, first await a message with `acknowledge`.
    */
   close(code?: number, reason?: string): void;
 }
@@ -270,8 +274,10 @@ export interface ClientChannel {
    *
    * In a channel with `presence`, a disconnected user stays in the list for `leaveDelayMs`. In other channels,
    * the list omits the connections of nodes that do not answer in time.
+   *
+   * The list of a large channel may have megabytes. On a slow network, it needs a higher `timeoutMs`.
    */
-  members(): Promise<Member[]>;
+  members(options?: RequestOptions): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**
    * Calls `listener` when a member joins or leaves. A user with several connections joins only once, and

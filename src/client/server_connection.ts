@@ -111,6 +111,14 @@ export class ServerConnection implements StreamFeedback {
     return this.#closedHere;
   }
 
+  /**
+   * Whether messages that were sent before `close()` may still be in transit. The socket must stay open for them
+   * even if the kernel has taken them, because the kernel discards them when a pong arrives for a closed socket.
+   */
+  get isSendingRest(): boolean {
+    return this.#closedHere && this.#watch.isUploading;
+  }
+
   /** Passes all held events to `events`, and then every further event when it occurs. */
   start(events: ConnectionEvents): void {
     this.#events = events;
@@ -141,7 +149,12 @@ export class ServerConnection implements StreamFeedback {
 
   #upload(data: string | Bytes): boolean {
     const announcement = announcementOf(data, LONG_UPLOAD_BYTES);
-    if (announcement !== undefined) this.#socket.send(announcement);
+    if (announcement !== undefined) {
+      // A long request or reply counts as a message, because it may still be in transit after its timeout.
+      this.#hasSentMessages = true;
+      this.#socket.send(announcement);
+    }
+    this.#watch.sent(data);
     return this.#socket.send(data);
   }
 

@@ -1,7 +1,7 @@
 /** How a client notices that the network or its node is gone, although the socket does not close. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { connect } from "../../src/client/connect.ts";
-import { encodeLong } from "../../src/client_protocol.ts";
+import { encodeGoodbye, encodeLong } from "../../src/client_protocol.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import type { ConnectOptions, FlotillaClient } from "../../src/client/contract.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -111,6 +111,34 @@ test("calls of reconnect() do not lengthen the pause after the next lost connect
   const { connected } = client;
   client.close();
   expect([connected, attempts]).toEqual([true, [2]]);
+});
+
+test.each([[1, 5_000], [1_000_000, 40_000], [10_000_000, 65_000]])(
+  "after a client has sent %d bytes, close() waits up to %d ms for the node to read them",
+  async (bytes, ms) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock });
+    // The send buffer shows no progress, and the node does not answer the close frame.
+    Object.assign(node.sockets[0] as FakeSocket, { close() {} });
+    client.send(new Uint8Array(bytes));
+    await clock.advance(1);
+    const closedAt = client.closed.then(() => clock.now());
+    const startedAt = clock.now();
+    client.close();
+    await clock.advance(100_000);
+    expect(await closedAt - startedAt).toBe(ms);
+  },
+);
+
+test("a client of a leaving node keeps sending a long message whose acknowledgement has timed out", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  await using client = await node.connect({ clock });
+  const outcome = client.send(new Uint8Array(800_000), { acknowledge: true });
+  node.sockets[0]?.say(encodeGoodbye(null));
+  await clock.advance(20_000);
+  expect([await outcome, client.connected]).toEqual(["timeout", true]);
 });
 
 describe("when a handshake stalls in the network", () => {
@@ -239,6 +267,24 @@ describe("when the node sends nothing", () => {
     client.close();
   });
 
+  test("a client whose timers are late, as in a hidden page, still pings every 15 s while messages arrive", async () => {
+    const clock = new SimClock();
+    const late: Clock = {
+      now: () => clock.now(),
+      wallTime: () => clock.wallTime(),
+      timer: (delayMs, fire) => clock.timer(Math.max(delayMs, 60_000), fire),
+    };
+    const node = new FakeNode();
+    await using _client = await node.connect({ clock: late });
+    const socket = Object.assign(node.sockets[0] as FakeSocket, { answers: false });
+    for (let seconds = 0; seconds < 50; seconds++) {
+      await clock.advance(1_000);
+      socket.say("text");
+    }
+    await clock.advance(10_000);
+    expect(socket.pings).toBe(4);
+  });
+
   test("a client pings its node when the user comes back to the page, and reconnects if no answer arrives within 10 s", async () => {
     const { sockets } = await silentFor(11_000, (socket) => {
       socket.answers = false;
@@ -246,6 +292,23 @@ describe("when the node sends nothing", () => {
       expect(socket.pings).toBe(1);
     });
     expect(sockets.length).toBe(2);
+  });
+
+  test.each([
+    ["download", (_client: FlotillaClient, socket: FakeSocket) => socket.say(encodeLong(1_000_000))],
+    ["upload", (client: FlotillaClient) => client.send(new Uint8Array(1_000_000))],
+  ])("a switch to another page does not shorten the timeout during a slow %s", async (_what, begin) => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    await using client = await node.connect({ clock });
+    const socket = Object.assign(node.sockets[0] as FakeSocket, { answers: false });
+    begin(client, socket);
+    await clock.advance(1_000);
+    window.dispatchEvent(new Event("visibilitychange"));
+    await clock.advance(23_000);
+    expect(client.connected).toBe(true);
+    await clock.advance(33_000);
+    expect(client.connected).toBe(false);
   });
 
   test("unanswered pings do not make a client disconnect while it is sending a long message", async () => {
