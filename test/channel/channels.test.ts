@@ -1542,11 +1542,21 @@ describe("a node that does not answer", () => {
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
   });
 
+  async function subscribeAlice(sim: SimCluster, node: Awaited<ReturnType<SimCluster["node"]>>) {
+    const alice = node.connectSdk("alice");
+    await sim.settle(node.cluster.channel("news").add("alice"));
+    return alice;
+  }
+
+  async function restartPublisher(sim: SimCluster): Promise<void> {
+    await sim.node("a");
+    await sim.clock.advance(1_000);
+  }
+
   test("SDK clients are warned of missed publications if the publishing node restarts just as a partition ends", async () => {
     const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
     const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
-    const alice = receiver.connectSdk("alice");
-    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    const alice = await subscribeAlice(sim, receiver);
     sim.hub.partition([["a"], ["b"]]);
     await sim.clock.advance(6_000);
     const published = await sim.settle(publisher.cluster.channel("news").publish("hi"));
@@ -1558,8 +1568,7 @@ describe("a node that does not answer", () => {
     await sim.clock.runUntil(() => publisher.events.at(-1) === "up b");
     sim.hub.heal();
     await sim.settle(publisher.cluster.shutdown({ force: true }));
-    await sim.node("a");
-    await sim.clock.advance(1_000);
+    await restartPublisher(sim);
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
     await sim.stop();
   });
@@ -1568,14 +1577,12 @@ describe("a node that does not answer", () => {
     const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
     sim.hub.partition([["a"], ["b"]]);
     const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
-    const alice = receiver.connectSdk("alice");
-    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    const alice = await subscribeAlice(sim, receiver);
     await sim.settle(publisher.cluster.channel("news").publish("hi"));
     sim.hub.heal();
     await sim.clock.runUntil(() => receiver.events.includes("up a"));
     await sim.settle(publisher.cluster.shutdown());
-    await sim.node("a");
-    await sim.clock.advance(1_000);
+    await restartPublisher(sim);
     expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
     await sim.stop();
@@ -1584,15 +1591,13 @@ describe("a node that does not answer", () => {
   test("SDK clients are warned of missed publications if a forced shutdown prevents their retransmission", async () => {
     const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
     const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
-    const alice = receiver.connectSdk("alice");
-    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    const alice = await subscribeAlice(sim, receiver);
     sim.hub.partition([["a"], ["b"]]);
     const published = await sim.settle(publisher.cluster.channel("news").publish("hi"));
     expect(published).toEqual({ connections: 0, unknown: 1 });
     sim.hub.heal();
     await sim.settle(publisher.cluster.shutdown({ force: true }));
-    await sim.node("a");
-    await sim.clock.advance(1_000);
+    await restartPublisher(sim);
     expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed]);
     await sim.stop();
@@ -1601,14 +1606,12 @@ describe("a node that does not answer", () => {
   test("SDK clients are not warned after a forced shutdown if only the acknowledgements were outstanding", async () => {
     const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
     const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
-    const alice = receiver.connectSdk("alice");
-    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    const alice = await subscribeAlice(sim, receiver);
     await sim.clock.runUntil(() => publisher.cluster.ready);
     const publishing = publisher.cluster.channel("news").publish("hi");
     await sim.clock.advance(1);
     await sim.settle(Promise.all([publishing, publisher.cluster.shutdown({ force: true })]));
-    await sim.node("a");
-    await sim.clock.advance(1_000);
+    await restartPublisher(sim);
     expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
     expect(alice.received.map((frame) => frame[0])).toEqual([KIND.publication]);
     await sim.stop();
@@ -1617,8 +1620,7 @@ describe("a node that does not answer", () => {
   test("SDK clients are not warned after the orderly restart of a node that lost a session while it was joining", async () => {
     const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
     const receiver = await sim.node("b", { pingIntervalMs: 100, peerTimeoutMs: 500 });
-    const alice = receiver.connectSdk("alice");
-    await sim.settle(receiver.cluster.channel("news").add("alice"));
+    const alice = await subscribeAlice(sim, receiver);
     // Node a keeps joining, because it waits for the silent node c.
     sim.hub.tap(({ from }) => from !== "c");
     await sim.node("c");
@@ -1629,8 +1631,7 @@ describe("a node that does not answer", () => {
     sim.hub.heal();
     await sim.clock.runUntil(() => publisher.cluster.ready);
     await sim.settle(publisher.cluster.shutdown());
-    await sim.node("a");
-    await sim.clock.advance(1_000);
+    await restartPublisher(sim);
     expect(receiver.events).toEqual(["up a", "down a timeout", "up a", "down a left", "up a"]);
     expect(alice.received).toEqual([]);
     await sim.stop();

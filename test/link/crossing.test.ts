@@ -231,6 +231,18 @@ describe("handshakes", () => {
 });
 
 describe("a node that has restarted", () => {
+  type Node = ReturnType<SimLinks["node"]>;
+
+  /** Restarts node b on a fast network. Resolves with the new node once node a has accepted or refused it. */
+  async function restart(sim: SimLinks, a: Node, b: Node): Promise<Node> {
+    await b.kill();
+    sim.hub.setFaults({ latencyMs: 1 }, "b", "a");
+    const again = sim.node("b");
+    await sim.start(again);
+    await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
+    return again;
+  }
+
   test("a restarted node gets a session, even if packets that it sent before the restart still arrive", async () => {
     const sim = new SimLinks(5, { faults: { latencyMs: 1 } });
     const [a, b] = [sim.node("a"), sim.node("b")];
@@ -242,11 +254,7 @@ describe("a node that has restarted", () => {
       session?.datagram(TEST_PORT, numbered(index));
       await sim.clock.advance(1);
     }
-    await b.kill();
-    sim.hub.setFaults({ latencyMs: 1 }, "b", "a");
-    const again = sim.node("b");
-    await sim.start(again);
-    await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
+    const again = await restart(sim, a, b);
     expect(again.fatal).toBeUndefined();
     expect(a.links.peer("b")?.incarnation).toBe(again.links.incarnation);
     await sim.stop();
@@ -257,17 +265,13 @@ describe("a node that has restarted", () => {
     const [a, b] = [sim.node("a"), sim.node("b")];
     await sim.meet(a, b);
     await sim.clock.advance(100);
-    // A reset makes node a ping node b. The answer arrives only after b has restarted.
+    // After a `reset` packet, node "a" pings node "b". The answer arrives only after "b" has restarted.
     const reset = Uint8Array.of(PACKET.reset, 0, 0, 0, 0);
     setUint32(reset, 1, a.links.session("b")?.space?.tagOut ?? 0);
     sim.hub.setFaults({ latencyMs: 500 }, "b", "a");
     sim.hub.inject("b", "a", reset);
     await sim.clock.advance(10);
-    await b.kill();
-    sim.hub.setFaults({ latencyMs: 1 }, "b", "a");
-    const again = sim.node("b");
-    await sim.start(again);
-    await sim.clock.runUntil(() => a.count("up") === 2 || again.fatal !== undefined, 3_000);
+    const again = await restart(sim, a, b);
     expect(again.fatal).toBeUndefined();
     await sim.stop();
   });
