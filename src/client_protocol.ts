@@ -19,7 +19,7 @@
  *   renew      8                                         the client's authorization expires soon: the client
  *                                                        answers with a `renewal`
  *   long       9 | bytes u32                             both ways: a long message follows. The client extends
- *                                                        its heartbeat timeout, and a leaving node waits
+ *                                                        its heartbeat timeout; a node delays its shutdown
  *   publication 10 | format u8 | time u48 | origin u48 | number u48 | channel | connectionId | userId | payload
  *                                                        a message to many clients: see `PublicationHead`.
  *                                                        Each string has a u16 length prefix. The last two are

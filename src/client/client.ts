@@ -229,7 +229,7 @@ export class Client implements FlotillaClient {
     try {
       await this.#introduce(connection, signal);
     } catch (thrown) {
-      throw this.#abandon(connection) ?? thrown;
+      throw this.#onConnectFailed(connection) ?? thrown;
     }
     return connection;
   }
@@ -238,7 +238,7 @@ export class Client implements FlotillaClient {
    * Closes a connection on which `onConnect` has failed. If the node closed it first, follows the node's redirect or
    * ends this client. Returns an error if the node has refused the client.
    */
-  #abandon(connection: ServerConnection): FlotillaError | undefined {
+  #onConnectFailed(connection: ServerConnection): FlotillaError | undefined {
     const { end, url } = connection;
     connection.close(CLOSE.normal, "onConnect failed");
     this.#requests.end(connection);

@@ -150,7 +150,7 @@ export class ServerConnection implements StreamFeedback {
   #upload(data: string | Bytes): boolean {
     const announcement = announcementOf(data, LONG_UPLOAD_BYTES);
     if (announcement !== undefined) {
-      // A long request or reply counts as a message, because it may still be in transit after its timeout.
+      // A long request or reply may still be in transit after its timeout, so `#leave()` must wait for it too.
       this.#hasSentMessages = true;
       this.#socket.send(announcement);
     }

@@ -11,7 +11,7 @@ const LOOKS = 2;
 /** The slowest transfer rate tolerated for a long message, in bytes per millisecond (256 kbit/s). */
 const SLOW_BYTES_PER_MS = 32;
 /** The client assumes that a message is in transit for at most this many milliseconds. */
-const UPLOAD_MS_MAX = 60_000;
+const TRANSIT_MS_MAX = 60_000;
 
 /**
  * Detects a dead connection: the socket is still open, but the node no longer responds. See
@@ -73,7 +73,7 @@ export class SilenceWatch {
     const bytes = typeof data === "string" ? data.length * 3 : data.length;
     const now = this.#clock.now();
     const uploadedAt = Math.max(this.#uploadedAt, now) + bytes / SLOW_BYTES_PER_MS;
-    this.#uploadedAt = Math.min(uploadedAt, now + UPLOAD_MS_MAX);
+    this.#uploadedAt = Math.min(uploadedAt, now + TRANSIT_MS_MAX);
   }
 
   /** Pings the node now and shortens the timeout, because the network may have changed. */

@@ -234,7 +234,7 @@ export class ClientChannels {
     return JSON.stringify(await this.#serving.channels.publish(channel, data, {}, sender));
   }
 
-  /** Must be called when the client's socket has closed, and may be called while it closes. Idempotent. */
+  /** Must be called once the client's socket has closed. May also be called earlier, while it closes. Idempotent. */
   ended(): void {
     this.#hasEnded = true;
     this.#leaves?.clear();

@@ -49,7 +49,7 @@ export interface ServerLimits {
    * and with `acceptor()`. Default 128 MiB.
    *
    * While a client sends a message, either the next 16 KiB or the end of the message must arrive within
-   * `heartbeatTimeoutMs`. In the three cases above, the whole message must arrive within that time.
+   * `heartbeatTimeoutMs`. Where this limit has no effect, the whole message must arrive within that time.
    */
   readonly unfinishedBytes?: number | false | undefined;
 }

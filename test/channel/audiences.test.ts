@@ -47,7 +47,7 @@ function world(audience: string) {
   return { clock: context.clock, audiences, closer, receive, sent };
 }
 
-test("a peer keeps getting publications while it starts its snapshot again and again", () => {
+test("a peer keeps getting publications while its snapshot keeps restarting", () => {
   const { audiences, receive } = world("cnews");
   expect([audiences.nodesOf("cnews"), audiences.nodesOf("csports")]).toEqual([["b"], []]);
   // A peer does this if its channels change faster than the link can carry the changes.

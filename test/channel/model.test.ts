@@ -139,7 +139,7 @@ class World {
     await this.start(nodeId);
   }
 
-  /** Makes `node` time out its peers while they still hear it. A new client subscribes there in the meantime. */
+  /** Blocks all packets to `node` until it declares its peers down. Meanwhile, a new client subscribes on `node`. */
   async timeOutPeers(node: SimClusterNode, name: string): Promise<void> {
     for (const from of NODE_IDS) this.sim.hub.block(from, node.cluster.nodeId);
     await this.sim.clock.advance(5_000);

@@ -636,7 +636,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.synced = false;",
     instead: "",
     testFile: "test/channel/audiences.test.ts",
-    testName: "a peer keeps getting publications while it starts its snapshot again and again",
+    testName: "a peer keeps getting publications while its snapshot keeps restarting",
   },
   {
     harm: "a user survives user().close() because many offline users are closed during a peer's snapshot",
