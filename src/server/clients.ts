@@ -514,6 +514,6 @@ function urlToRepeat(url: string): string | undefined {
 function channelsIn(url: string): string[] | undefined {
   const { search, searchParams } = new URL(url);
   const isMalformed = search.slice(1).split("&")
-    .some((parameter) => parameter.startsWith("channel=") && decoded(parameter) === undefined);
+    .some((parameter) => new URLSearchParams(parameter).has("channel") && decoded(parameter) === undefined);
   return isMalformed ? undefined : searchParams.getAll("channel");
 }

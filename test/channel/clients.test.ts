@@ -293,11 +293,11 @@ describe("clients without the SDK in channels", () => {
     expect([code, reason]).toEqual([4001, 'cannot subscribe to channel "secret": you may not do this']);
   });
 
-  test.each(["caf%E9", "%ED%A0%80"])(
+  test.each(["channel=caf%E9", "channel=%ED%A0%80", "%63hannel=caf%E9"])(
     "a client is closed with 4001 if a channel in its URL is not UTF-8: %s",
-    async (name) => {
+    async (query) => {
       decide = () => true;
-      const { code, reason } = await (await plain(a, `channel=${name}`)).closed;
+      const { code, reason } = await (await plain(a, query)).closed;
       expect([code, reason]).toEqual([4001, "cannot use a channel: its name must be percent-encoded UTF-8"]);
     },
   );
