@@ -17,7 +17,7 @@ import {
 } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
-import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
+import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
@@ -76,7 +76,12 @@ export function clientRoute(
     };
     if (!originAllowed(headers, options.origins ?? [], own)) {
       cluster.serving.countRejection("origin");
-      return errorResponse(403, "unauthorized", "pages of this origin may not connect");
+      const page = `a page from ${shown(headers.get("origin"))}`;
+      return errorResponse(
+        403,
+        "unauthorized",
+        `${page} may not connect: list its origin in the option origins`,
+      );
     }
     // Skips `authenticate` if the request is not a handshake or this server cannot accept WebSockets.
     // `upgrade()` reports the error.

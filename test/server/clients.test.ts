@@ -235,6 +235,14 @@ describe("upgrade requests from different origins", () => {
     },
   );
 
+  test("the refusal of a page names its origin and the option that admits it", async () => {
+    const { url } = await served();
+    const response = await fetch(`${url}/ws`, { headers: { origin: "http://localhost:5173" } });
+    expect(((await response.json()) as { error: { message: string } }).error.message).toBe(
+      'a page from "http://localhost:5173" may not connect: list its origin in the option origins',
+    );
+  });
+
   test("without the option `dev`, a page served from localhost is refused unless the option `origins` lists it", async () => {
     cluster.dev = false;
     cluster.publicUrl = "ws://localhost:1";
