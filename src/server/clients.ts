@@ -19,6 +19,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
+import { isLonger } from "../lib/utf8_length.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
 import { type Admission, identify, originAllowed } from "./admission.ts";
@@ -29,7 +30,7 @@ import { Expiry } from "./expiry.ts";
 import type { Identity, RouteOptions, ServedCluster } from "./serving.ts";
 import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import { decoded } from "./sockets/plain_path.ts";
-import { isLonger, tooLongReason } from "./sockets/server_socket.ts";
+import { tooLongReason } from "./sockets/server_socket.ts";
 import { Turns } from "./turns.ts";
 import {
   firstOffer,

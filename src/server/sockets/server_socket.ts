@@ -7,7 +7,7 @@ import { describeThrown, reasonOf } from "../../lib/errors.ts";
 import { NODE_PING_SHARE } from "../../lib/heartbeat.ts";
 import type { Socket, SocketEvents } from "../../lib/socket.ts";
 import type { Bytes } from "../../lib/bytes.ts";
-import { utf8Length } from "../../lib/utf8_length.ts";
+import { isLonger } from "../../lib/utf8_length.ts";
 import type { ClientSettings } from "../contract.ts";
 import type { Visit } from "./connection_limiter.ts";
 import type { WantedUpgrade } from "./exchange.ts";
@@ -419,13 +419,6 @@ export class ServerSocket implements Socket {
     this.#settings.logger.error("closing a socket because its event handler failed", describeThrown(thrown));
     this.close(CLOSE.internal, "a handler failed");
   }
-}
-
-/** Whether `data` has more than `bytesMax` bytes. Strings are measured in UTF-8. */
-export function isLonger(data: string | Uint8Array, bytesMax: number): boolean {
-  if (typeof data !== "string") return data.byteLength > bytesMax;
-  if (data.length > bytesMax) return true;
-  return data.length * 3 > bytesMax && utf8Length(data) > bytesMax;
 }
 
 /** The close reason for a message that is longer than `bytesMax`. */
