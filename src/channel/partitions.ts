@@ -9,7 +9,10 @@ import { MEMBERS_PORT } from "./contract.ts";
 const ALREADY_JOINED = 255;
 const STILL_JOINING = 254;
 
-/** The maximum number of unreachable nodes to remember. */
+/**
+ * The maximum number of unreachable nodes to remember. Guests and renamed nodes never return, so the oldest
+ * entries must go. If a forgotten node restarts, clients are not warned that they may have missed publications.
+ */
 const UNREACHABLE_MAX = 1_000;
 
 /**
