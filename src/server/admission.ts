@@ -121,9 +121,14 @@ export async function identify(
     if (serving.dev) return admitted({ connectionId: wished, ownId: true });
     return refused("unauthorized", CLOSE.unauthorized, "?id= needs authentication on this server");
   }
-  const identity = await authenticated(serving, () => authenticate(request, remote));
-  if (identity === "failed") return refused("handler-failed", CLOSE.internal, "authentication failed");
-  return admissionOf(identity, wished, serving);
+  try {
+    const identity = await withDeadline(serving.clock, () => authenticate(request, remote));
+    // The getters of the identity are code of the application too, and may throw.
+    return admissionOf(identity, wished, serving);
+  } catch (thrown) {
+    serving.logger.error("refused a client: authenticate failed", describeThrown(thrown));
+    return refused("handler-failed", CLOSE.internal, "authentication failed");
+  }
 }
 
 const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt"];
@@ -212,19 +217,6 @@ function problemOf({ userId, channels = {} }: Identity): string | undefined {
 function randomId(random: Random): string {
   const text = toBase64(random.bytes(RANDOM_ID_BYTES));
   return text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
-}
-
-/** Calls `authenticate`. Returns "failed" if it throws or takes too long. */
-async function authenticated(
-  { clock, logger }: Serving,
-  authenticate: () => ReturnType<NonNullable<RouteOptions["authenticate"]>>,
-): Promise<Identity | null | "failed"> {
-  try {
-    return await withDeadline(clock, authenticate);
-  } catch (thrown) {
-    logger.error("refused a client: authenticate failed", describeThrown(thrown));
-    return "failed";
-  }
 }
 
 function admitted(given: Partial<Admitted> & Pick<Admitted, "connectionId">): Admitted {

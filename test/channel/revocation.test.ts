@@ -1,4 +1,4 @@
-/** Tests `user().close()` and `remove()` while `authenticate` or a handshake is still in progress. */
+/** Tests how a client loses its rights while `authenticate` or a handshake is still in progress. */
 import { describe, expect, test } from "bun:test";
 import { flotillaRoutes, type Identity } from "../../mod.ts";
 import { encodeRenewal, encodeRequest, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
@@ -178,4 +178,20 @@ describe("remove()", () => {
     await sim.clock.advance(10);
     expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
   });
+});
+
+test("an identity whose getter throws is refused, in a handshake and in a renewal", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const broken = {
+    get userId(): string {
+      throw new Error("the token has no subject");
+    },
+  };
+  const renewing = (await handshake(a, { userId: "eve", expiresAt: a.clock.wallTime() + 1_000 }, broken))();
+  await sim.clock.advance(600);
+  renewing.events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(renewing.sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
+  expect((await handshake(a, broken))().sink.closedWith?.code).toBe(1_011);
 });

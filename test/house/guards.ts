@@ -338,6 +338,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a connection may pipeline 50 requests again and again, but is closed if it pipelines 1,000",
   },
   {
+    harm: "a client ends the process with new credentials for which a getter of the identity throws",
+    file: "src/server/admission.ts",
+    guard: "return admissionOf(identity, wished, serving);",
+    instead: "return Promise.resolve().then(() => admissionOf(identity, wished, serving));",
+    testFile: "test/channel/revocation.test.ts",
+    testName: "an identity whose getter throws is refused, in a handshake and in a renewal",
+  },
+  {
     harm: "strangers block a node with invalid percent-encoding",
     file: "src/server/admission.ts",
     guard: "decoded(request.url) === undefined",
