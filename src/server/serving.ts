@@ -129,7 +129,8 @@ export interface Identity {
    *
    * An SDK client can stay connected by sending new credentials before the old ones expire. The server then
    * calls `authenticate` again, with the original handshake request and the updated query. If the new
-   * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on.
+   * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on. Proxies and
+   * middleware do not see the updated query, so `authenticate` must verify the credentials itself.
    */
   readonly expiresAt?: number;
 }
