@@ -239,9 +239,9 @@ export interface FlotillaClient extends AsyncDisposable {
    * that have not arrived completely fail with `node-lost`. `code` may be 1000 (the default) or 3000 to 4999;
    * other codes become 4000. `reason` is cut to 123 bytes of UTF-8.
    *
-   * Await `closed` before the process ends. If the node does not answer, that takes five seconds, or about a
-   * minute if the client has just sent much data. Messages that the node has not read by then may be lost, for
-   * example if it throttles the client. To be sure, first await a message with `acknowledge`.
+   * Await `closed` before the process ends. If the node does not answer, that takes five to ten seconds, or
+   * about a minute if the client has just sent much data. Messages that the node has not read by then may be
+   * lost, for example if it throttles the client. To be sure, first await a message with `acknowledge`.
    */
   close(code?: number, reason?: string): void;
 }
