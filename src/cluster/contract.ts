@@ -335,6 +335,9 @@ export interface Cluster {
    * Rejects with `node-lost`, `timeout`, `aborted`, `backpressure`, `too-large`, `handler-failed`,
    * `not-running`, or `unsupported` if the node has no handler for this name. If this node has just started
    * and is not connected to the target yet, the call first waits for peer discovery: see `requestNodes()`.
+   *
+   * The request is handled at most once. After `backpressure` or `too-large`, the handler may have run, because
+   * these limits also apply to its reply. The same is true after `node-lost`, `timeout` and `aborted`.
    */
   requestNode(
     nodeId: string,
