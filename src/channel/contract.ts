@@ -160,7 +160,8 @@ export interface User {
    *
    * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
    * reconnecting SDK client retries a refused handshake unless the code is 4001. The call waits at most 500 ms
-   * for nodes that are known to have no connections of the user.
+   * for nodes that are known to have no connections of the user. A slow node may therefore also close a
+   * connection that the user opens after the call has resolved.
    *
    * Do not call this method in `authenticate` to end the user's older connections: it would refuse the new
    * connection too. To allow only one connection per user, return the userId as `connectionId` as well.
