@@ -131,6 +131,9 @@ export interface Identity {
    * calls `authenticate` again, with the original handshake request and the updated query. If the new
    * identity has the same `connectionId` and `userId`, its `expiresAt` applies from then on. Proxies and
    * middleware do not see the updated query, so `authenticate` must verify the credentials itself.
+   *
+   * The server asks for new credentials at most a minute before the expiry. They wait behind the client's
+   * earlier messages, so a throttled client may still be closed, and then loses its unread messages.
    */
   readonly expiresAt?: number;
 }
