@@ -281,14 +281,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
+    // A request that times out is removed from the queue, so it must last as long as the other server waits.
+    const timeoutMs = timeoutOf(to.flags);
     const send = (values: readonly Bytes[]): Promise<unknown> =>
-      this.#cluster.requestNode(nodeId, acks, encodeCbor(values)).catch((thrown) => {
+      this.#cluster.requestNode(nodeId, acks, encodeCbor(values), { timeoutMs }).catch((thrown) => {
         if (!hasCode(thrown, "backpressure") && !hasCode(thrown, "too-large")) throw thrown;
         const warning = "acknowledgements for another Socket.IO server were lost";
         this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });
       });
     const acknowledgements = new Acknowledgements(send, (sending) => this.#servers.track(sending));
-    const end = this.#wait(timeoutOf(to.flags), () => {
+    const end = this.#wait(timeoutMs, () => {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
       // server that emitted the event.

@@ -230,6 +230,27 @@ describe("acknowledgements of clients", () => {
     );
   });
 
+  test(
+    "an acknowledgement that is queued for a slow node for longer than deliveryTimeoutMs still arrives",
+    async () => {
+      await using servers = await three({ deliveryTimeoutMs: 10, peerTimeoutMs: 60_000 });
+      const [a, b] = servers.all;
+      const asked = new Promise<(value: number) => void>((resolve) => b.client.on("question", resolve));
+      const answers = a.io.to(b.socket.id).timeout(10_000).emitWithAck("question");
+      const acknowledge = await asked;
+      servers.hub.block("b", "a");
+      // This event fills the lane.
+      b.io.serverSideEmit("long", Buffer.alloc(7_000_000));
+      acknowledge(42);
+      await new Promise((resolve) => b.socket.on("acknowledged", resolve) && b.client.emit("acknowledged"));
+      // This request began after the acknowledgement, and times out after `deliveryTimeoutMs`.
+      await b.cluster.requestNode("a", "anything", "").catch(() => {});
+      servers.hub.heal();
+      expect(await answers).toEqual([42]);
+    },
+    20_000,
+  );
+
   test("a call with a timeout of 0 still reaches the other servers", async () => {
     await using servers = await three();
     const [a] = servers.all;
