@@ -108,6 +108,24 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     expect([ann, bob, carl].flatMap(({ complaints }) => complaints)).toEqual([]);
   }, PATIENCE_MS);
 
+  test("a page on a slow network does not show late messages of the room that it has left", async () => {
+    // Holds back what the page sends, so that its server learns of the change late.
+    await bob.page.evaluate(`{
+      const { send } = WebSocket.prototype, held = [];
+      WebSocket.prototype.send = function (data) { held.push(() => send.call(this, data)); };
+      globalThis.release = () => { WebSocket.prototype.send = send; for (const each of held) each(); };
+    }`);
+    await choose(bob, "garden");
+    await write(ann, "only for the lobby");
+    await shows(carl, "only for the lobby");
+    await bob.page.evaluate("release()");
+    await write(bob, "nice flowers");
+    await shows(bob, "nice flowers");
+    expect(await bob.page.getByText("only for the lobby").count()).toBe(0);
+    await choose(bob, "lobby");
+    await bob.page.getByRole("button", { name: "ann" }).waitFor();
+  }, PATIENCE_MS);
+
   test(
     "a visitor cannot impersonate a user by entering the same name or forging a cookie",
     async () => {
