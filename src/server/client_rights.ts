@@ -10,6 +10,11 @@ const RIGHTS_MAX = 4_096;
 const OWN_RIGHTS = 64;
 /** The memory that a cached right takes if its channel has a long name, in bytes. */
 export const RIGHT_BYTES = 750;
+/**
+ * How often one check may call `authorize`. If `authorize` itself calls `remove()`, it may make each of its answers
+ * stale. The check would then block the event loop until its deadline.
+ */
+const CALLS_MAX = 10;
 
 type Action = ChannelAccess["action"];
 
@@ -105,11 +110,15 @@ export class ClientRights {
       onRefused?.(error);
       throw error;
     };
-    for (;;) {
+    for (let calls = 0;;) {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
       const revocations = this.#revocations;
       const renewals = this.#renewals;
+      if (!this.#rights.has(key) && ++calls > CALLS_MAX) {
+        const cause = new Error(`remove() or new credentials have made ${CALLS_MAX} answers stale`);
+        refuse(this.#failure(action, channel, cause));
+      }
       const right = this.#rights.get(key) ?? this.#ask(action, channel);
       this.#rights.set(key, right);
       this.#trim();

@@ -1,6 +1,6 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
-import { connect, serve, silentLogger } from "../../mod.ts";
+import { type ChannelAccess, connect, serve, silentLogger } from "../../mod.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
 import {
@@ -77,6 +77,24 @@ describe("a client", () => {
     expect(code).toBe("pending");
     await clock.advance(200);
     expect(code).toBe("handler-failed");
+  });
+
+  test("a client that subscribes twice at once cannot block a node whose authorize removes it from its other room", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    let calls = 0;
+    async function authorize({ name }: ChannelAccess): Promise<boolean> {
+      // The virtual time stands still while the node is blocked, so only this limit would end an endless loop.
+      if (++calls < 1_000) await cluster.channel(name === "x" ? "y" : "x").remove("ann");
+      return true;
+    }
+    const client = openClient(cluster, "ann", { isSdk: true, handlers: { authorize } });
+    for (const [number, channel] of ["x", "y"].entries()) {
+      client.message(encodeRequest({ ...request(TOPIC.subscribe, JSON.stringify({ channel })), number }));
+    }
+    await sim.clock.advance(1);
+    await sim.stop();
+    expect(calls).toBeLessThan(100);
   });
 
   test.each([

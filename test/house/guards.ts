@@ -671,6 +671,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels",
   },
   {
+    harm: "a client blocks a node whose authorize calls remove()",
+    file: "src/server/client_rights.ts",
+    guard: "++calls > CALLS_MAX",
+    instead: "false",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a client that subscribes twice at once cannot block a node whose authorize removes it from its other room",
+  },
+  {
     harm: "many connections fill a node's memory with cached rights",
     file: "src/server/client_rights.ts",
     guard: "RIGHTS_MAX, OWN_RIGHTS + fitting);",
