@@ -15,12 +15,11 @@ const REQUEST = "socket.io";
  */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
- * Once `BUSY_REQUESTS` requests are in flight, each batch waits `BUSY_BATCH_MS` for more messages. Without
- * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request
- * limit.
+ * A batch waits 1 ms for more messages for each `BUSY_REQUESTS` requests that are in flight. Without this delay, an
+ * `await` after every `emit()` would cause one request per event and exceed the node's request limit. The delay
+ * grows, so that steady traffic to a paused node does not reach that limit for 45 seconds.
  */
 const BUSY_REQUESTS = 1_000;
-const BUSY_BATCH_MS = 1;
 /**
  * The timeout for a message to another node. It rarely expires, because the cluster usually detects a lost
  * node much earlier.
@@ -155,8 +154,9 @@ export class LocalServers<Message> {
   }
 
   #flushLater(): void {
-    if (this.#requestsInFlight < BUSY_REQUESTS) queueMicrotask(() => this.#flush());
-    else this.#cluster.serving.clock.timer(BUSY_BATCH_MS, () => this.#flush());
+    const delayMs = Math.floor(this.#requestsInFlight / BUSY_REQUESTS);
+    if (delayMs === 0) queueMicrotask(() => this.#flush());
+    else this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
   }
 
   #flush(): void {

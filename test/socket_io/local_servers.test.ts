@@ -5,6 +5,7 @@ import { silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { type AdapterCluster, LocalServers } from "../../src/socket_io/local_servers.ts";
 import { decodeValue } from "../../src/socket_io/values.ts";
+import { SimCluster } from "../support/sim_cluster.ts";
 
 /** Returns a fake cluster that records outgoing batches in `batches` instead of sending them. */
 function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
@@ -58,4 +59,24 @@ test("a namespace's name counts towards the size of a batch, because a client ca
   for (const message of ["1", "2", "3"]) servers.tell(id, namespace, message);
   await Promise.resolve();
   expect(batches).toEqual([["1", "2"], ["3"]]);
+});
+
+test("a node that pauses for less than a long peerTimeoutMs misses none of a steady stream of short messages", async () => {
+  const sim = new SimCluster(1);
+  const options = { peerTimeoutMs: 30_000 };
+  const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+  await sim.whole();
+  let received = 0;
+  new LocalServers<number>(b.cluster).join({ namespace: "/", receive: () => void received++ });
+  const servers = new LocalServers<number>(a.cluster);
+  const id = servers.join({ namespace: "/", receive: () => undefined });
+  b.clock.pause();
+  for (let number = 0; number < 10_100; number++) {
+    servers.tell(id, "/", number);
+    await sim.clock.advance(1);
+  }
+  b.clock.resume();
+  await sim.clock.advance(1_000);
+  await sim.stop();
+  expect(received).toBe(10_100);
 });
