@@ -181,6 +181,9 @@ export interface RouteOptions {
    * checked again. If the function then throws or times out, the connection closes with 1011, and the SDK
    * reconnects.
    *
+   * If `remove()` or a renewal happens while the function is deciding, the server calls it again for the same
+   * request. So the function should not call `remove()` itself.
+   *
    * Default: clients may do nothing in channels, unless the cluster has the option `dev`.
    */
   readonly authorize?: (
