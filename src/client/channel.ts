@@ -9,7 +9,7 @@ import {
 } from "../client_protocol.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { sleep, type Timer } from "../lib/clock.ts";
+import { type Clock, sleep, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
@@ -57,8 +57,11 @@ export type Ask = (
   isOnce?: boolean,
 ) => Promise<string | Bytes>;
 
-const refuseName: Ask = () =>
-  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text"));
+/** Rejects in a later turn. Otherwise, a `removed` listener that subscribes again would freeze the client. */
+async function refuseName(clock: Clock): Promise<never> {
+  await sleep(clock, 1);
+  throw new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text");
+}
 
 /** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
@@ -87,7 +90,7 @@ export class Channel implements ClientChannel {
     // The node validates channel names, but the client must reject non-strings and lone surrogates. UTF-8
     // encoding would hide both from the node: null becomes the text "null", and a lone surrogate becomes
     // U+FFFD.
-    this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
+    this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? () => refuseName(settings.clock) : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
   }

@@ -69,6 +69,18 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
+  test("a `removed` listener that subscribes again does not freeze the client if the channel's name is invalid", async () => {
+    const { client } = await connected();
+    const room = client.channel("cut in half: \ud83d");
+    let removals = 0;
+    const stop = room.on("removed", () => ++removals < 1_000 && room.subscribe().catch(() => {}));
+    expect(await codeOf(room.subscribe())).toBe("invalid-option");
+    await new Promise((resolve) => setTimeout(resolve, 0));
+    stop();
+    client.close();
+    expect(removals).toBeLessThan(1_000);
+  });
+
   test("subscribe() waits longer than the node's 10-second timeout for authorize()", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
