@@ -65,7 +65,7 @@ type ServerAnswer = { readonly isMissing: true } | { readonly isMissing: false; 
 /** The application's view of a socket on another server. */
 interface RemoteSocket {
   readonly id: string;
-  readonly handshake: object;
+  readonly handshake: { readonly auth: unknown };
   readonly rooms: Iterable<string>;
   readonly data: unknown;
 }
@@ -309,18 +309,20 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    * example because `data` contains a circular reference.
    */
   #encoded({ id, handshake, rooms, data }: RemoteSocket): Bytes[] {
-    try {
-      // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
-      return [
-        encodeValue({ id, handshake: { ...handshake, sessionStore: undefined }, rooms: [...rooms], data }),
-      ];
-    } catch (thrown) {
-      this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
-        socket: id,
-        reason: reasonOf(thrown),
-      });
-      return [];
+    // The client chooses `auth`. Without the second attempt, it could hide by nesting `auth` too deeply.
+    for (const auth of [handshake.auth, {}]) {
+      try {
+        // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
+        const shared = { ...handshake, auth, sessionStore: undefined };
+        return [encodeValue({ id, handshake: shared, rooms: [...rooms], data })];
+      } catch (thrown) {
+        this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
+          socket: id,
+          reason: reasonOf(thrown),
+        });
+      }
     }
+    return [];
   }
 
   /**

@@ -303,6 +303,16 @@ describe("sockets of other servers", () => {
     other.disconnect();
   });
 
+  test("a client cannot hide from fetchSockets() by sending an `auth` that is too deeply nested to encode", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, b] = servers.all;
+    const connected = new Promise<{ id: string }>((resolve) => b.io.of("/game").on("connection", resolve));
+    b.client.io.engine.write(`0/game,{"token":${"[".repeat(100_000)}${"]".repeat(100_000)}}`);
+    const { id } = await connected;
+    const found = await a.io.of("/game").fetchSockets();
+    expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
+  });
+
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
     const warnings: unknown[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
