@@ -39,6 +39,8 @@ export interface AudiencesContext {
 /** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
   members(): Member[];
+  /** See `Presence.countOf`. */
+  count(): number;
   watch(listener: (event: "join" | "leave", member: Member) => void): Unsubscribe;
 }
 
@@ -199,6 +201,7 @@ export class Audiences {
     if (this.#optionsOf(channel).presence !== true) return undefined;
     return {
       members: () => this.#presence.members(channel),
+      count: () => this.#presence.countOf(channel),
       watch: (listener) => this.#presence.watch(channel, listener),
     };
   }

@@ -121,6 +121,8 @@ export interface Channel {
    * With `presence`, a disconnected member stays in the list for `leaveDelayMs`, unless its user has
    * another connection in the channel. `remove()` does not shorten this time, and resolves with false. A node
    * or guest that started after the disconnect does not list the member.
+   *
+   * Each call copies the whole list. In a burst of calls, the later ones wait, so that the node stays responsive.
    */
   members(): Promise<Member[]>;
   /**

@@ -81,7 +81,7 @@ export class Feeds {
   }
 
   /** Starts sending a channel's future events to a client. Idempotent. */
-  add(name: string, presence: ChannelPresence, outbox: Outbox): void {
+  add(name: string, presence: Pick<ChannelPresence, "watch">, outbox: Outbox): void {
     const feed: Feed = this.#feeds.get(name) ?? {
       watchers: new Map(),
       upToDate: new Set(),

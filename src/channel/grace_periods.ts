@@ -58,13 +58,13 @@ export class GracePeriods {
     return this.#running.get(channel)?.has(personOf(member)) === true;
   }
 
-  hasAny(channel: string): boolean {
-    return this.#running.has(channel);
+  countOf(channel: string): number {
+    return this.#running.get(channel)?.size ?? 0;
   }
 
   /** Returns the lost connection of each person who has a grace period and no connection in `connected`. */
   awaited(channel: string, connected: readonly Member[]): Member[] {
-    if (!this.hasAny(channel)) return [];
+    if (!this.#running.has(channel)) return [];
     const people = new Map(this.#running.get(channel));
     for (const member of connected) people.delete(personOf(member));
     return [...people.values()].flatMap(({ item }) => item?.member ?? []);

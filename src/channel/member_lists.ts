@@ -12,6 +12,11 @@ import type { Feeds } from "./feeds.ts";
 const PAGE_MEMBERS = 1_000;
 /** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
+/**
+ * How many members the node copies for the application before it yields to the event loop. If a `leave` listener
+ * calls `members()`, the death of a node causes thousands of calls at once.
+ */
+const TURN_MEMBERS = 10_000;
 /** Sending one presence event counts as encoding this many characters. */
 const EVENT_CHARACTERS = 100;
 
@@ -35,6 +40,7 @@ interface Page {
 export class MemberLists {
   readonly #nodeId: string;
   readonly #encodings: PacedJobs;
+  readonly #copies: PacedJobs;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #requests: ChannelRequests;
@@ -52,6 +58,7 @@ export class MemberLists {
   ) {
     this.#nodeId = links.nodeId;
     this.#encodings = new PacedJobs(clock, TURN_CHARACTERS);
+    this.#copies = new PacedJobs(clock, TURN_MEMBERS);
     this.#joined = joined;
     this.#audiences = audiences;
     this.#requests = requests;
@@ -67,7 +74,12 @@ export class MemberLists {
   async ofChannel(name: string): Promise<Member[]> {
     checkChannelName(name);
     await this.#joined();
-    return (this.#audiences.presenceOf(name)?.members() ?? await this.#sharedListing(name)).map(copyOf);
+    const presence = this.#audiences.presenceOf(name);
+    const listed = presence === undefined ? await this.#sharedListing(name) : [];
+    await this.#copies.spend(presence?.count() ?? listed.length);
+    // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
+    await this.#joined();
+    return (presence?.members() ?? listed).map(copyOf);
   }
 
   /**

@@ -103,6 +103,12 @@ export class Presence {
     return this.#gracePeriods.awaited(channel, connected).concat(connected);
   }
 
+  /** Returns the number of a channel's connections and grace periods, which is the cost of `members()`. */
+  countOf(channel: string): number {
+    const ids = this.#members.get(channel) ?? [];
+    return (ids instanceof Set ? ids.size : ids.length) + this.#gracePeriods.countOf(channel);
+  }
+
   #connected(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
     const members: Member[] = [];
@@ -171,7 +177,7 @@ export class Presence {
     this.#updateAttendance(channel, id);
     // A new connection cancels the grace period of its person. This must follow `#updateAttendance()`, which
     // would otherwise report the reconnect as a `join`.
-    if (change.previous !== undefined || !this.#gracePeriods.hasAny(channel)) return;
+    if (change.previous !== undefined || this.#gracePeriods.countOf(channel) === 0) return;
     const member = this.#member(id);
     if (member !== undefined) this.#gracePeriods.cancel(channel, member);
   }

@@ -729,7 +729,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
     emit = listener;
     return () => {};
   };
-  feeds.add("room", { members: () => [], watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
+  feeds.add("room", { watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
   const burst = async (count: number): Promise<string[]> => {
     const ids = Array.from({ length: count }, (_, index) => `${index}`);
     for (const connectionId of ids) {
@@ -755,7 +755,7 @@ test("the waiting presence events of all channels share one limit, and a watcher
     listeners.push(listener);
     return () => {};
   };
-  for (let room = 0; room < 10; room++) feeds.add(`${room}`, { members: () => [], watch }, outbox);
+  for (let room = 0; room < 10; room++) feeds.add(`${room}`, { watch }, outbox);
   const member = { connectionId: "x", userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 };
   for (let count = 0; count < 2_000; count++) for (const emit of listeners) emit("join", member);
   await clock.advance(1);
@@ -782,7 +782,7 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
     for (let count = 0; count < 1_000; count++) {
       const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
       if (name === "quiet") quietOutboxes.add(outbox);
-      feeds.add(name, { members: () => [], watch }, outbox);
+      feeds.add(name, { watch }, outbox);
     }
     return () => emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
   };

@@ -1067,6 +1067,24 @@ describe("members", () => {
     expect(left).toEqual([]);
   });
 
+  test.each(["room:1", "other"])(
+    "a burst of members() calls in %s is answered over several turns",
+    async (name) => {
+      await using it = await world(ROOMS);
+      const { sim, a } = it;
+      const room = a.cluster.channel(name);
+      const ids = Array.from({ length: 200 }, (_, index) => `${index}`);
+      for (const id of ids) a.connect(id);
+      await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+      // Such a burst occurs when a node dies, if a `leave` listener calls members().
+      let answered = 0;
+      const lengths = ids.map(() => room.members().then(({ length }) => (answered++, length)));
+      const inFirstTurn = new Promise<number>((resolve) => sim.clock.timer(0, () => resolve(answered)));
+      expect(await sim.settle(inFirstTurn)).toBeLessThan(100);
+      expect(await sim.settle(Promise.all(lengths))).toEqual(ids.map(() => 200));
+    },
+  );
+
   test("when a node with many channel members dies, the `leave` events are sent over several turns of the event loop", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;

@@ -671,6 +671,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels",
   },
   {
+    harm: "the death of a node blocks the others, if a `leave` listener calls members()",
+    file: "src/channel/member_lists.ts",
+    guard: "await this.#copies.spend(presence?.count() ?? listed.length);",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a burst of members() calls in room:1 is answered over several turns",
+  },
+  {
     harm: "a client blocks a node whose authorize calls remove()",
     file: "src/server/client_rights.ts",
     guard: "++calls > CALLS_MAX",
