@@ -267,9 +267,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "broadcastWithAck":
         return this.#askClients(message, nodeId);
       case "fetch":
-        return super.fetchSockets(optionsOf(message.to)).then((sockets) =>
-          sockets.flatMap((socket) => this.#encoded(socket))
-        );
+        return this.#fetch(message.to);
       case "count":
         return true;
     }
@@ -302,6 +300,17 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     });
     if (missing === 0) end();
     return missing;
+  }
+
+  /** Resolves with the encoded sockets, or with undefined if the caller has stopped waiting before its turn. */
+  async #fetch(to: Target): Promise<Bytes[] | undefined> {
+    const { clock } = this.#cluster.serving;
+    const deadline = clock.now() + timeoutOf(to.flags);
+    const sockets = await super.fetchSockets(optionsOf(to));
+    return await this.#servers.fetches.call(() => {
+      const result = clock.now() > deadline ? undefined : sockets.flatMap((each) => this.#encoded(each));
+      return { result, cost: result?.length ?? 0 };
+    });
   }
 
   /**

@@ -5,6 +5,7 @@ import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
@@ -31,6 +32,11 @@ export const DELIVERY_MS = 60_000;
  * stricter limit (`waitingBytesMax`).
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
+/**
+ * How many sockets the node encodes for other servers before it yields to the event loop. If each new client
+ * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
+ */
+const TURN_SOCKETS = 2_000;
 
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
@@ -73,6 +79,8 @@ type Envelope = readonly [sender: string, namespace: string, message: Uint8Array
  * through the cluster.
  */
 export class LocalServers<Message> {
+  /** Paces the answers to the `fetchSockets()` calls of other servers. */
+  readonly fetches: PacedJobs;
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
@@ -85,6 +93,7 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
+    this.fetches = new PacedJobs(cluster.serving.clock, TURN_SOCKETS);
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */

@@ -1039,6 +1039,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "the events that one server emits arrive in order at the clients of all servers",
   },
   {
+    harm: "many calls of fetchSockets() block the node that answers them",
+    file: "src/socket_io/adapter.ts",
+    guard: "cost: result?.length ?? 0",
+    instead: "cost: 0",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "a server answers a burst of fetchSockets() calls over several turns of the event loop",
+  },
+  {
     harm: "the clients of a Socket.IO server get its events twice",
     file: "src/socket_io/local_servers.ts",
     guard: "if (id === sender) continue;",

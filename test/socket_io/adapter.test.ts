@@ -5,6 +5,7 @@ import { describe, expect, test } from "bun:test";
 import type { Logger } from "../../mod.ts";
 import { createCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
+import type { ClusterAdapter } from "../../src/socket_io/adapter.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
@@ -311,6 +312,29 @@ describe("sockets of other servers", () => {
     const { id } = await connected;
     const found = await a.io.of("/game").fetchSockets();
     expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
+  });
+
+  /** Lets a node receive 5,000 calls of `fetchSockets()` at once. Counts how often it reads its socket's data. */
+  async function fetchBurst(timeout: number): Promise<{ inFirstTurn: number; inAll: number }> {
+    await using servers = await three();
+    const [, b] = servers.all;
+    let inAll = 0;
+    Object.defineProperty(b.socket, "data", { get: () => void inAll++ });
+    const adapter = b.io.sockets.adapter as ClusterAdapter;
+    const to = { rooms: [], except: [], flags: { timeout } };
+    const counted = new Promise<number>((resolve) => systemClock.timer(0, () => resolve(inAll)));
+    await Promise.all(Array.from({ length: 5_000 }, () => adapter.receive({ type: "fetch", to }, "a")));
+    return { inFirstTurn: await counted, inAll };
+  }
+
+  test("a server answers a burst of fetchSockets() calls over several turns of the event loop", async () => {
+    const { inFirstTurn, inAll } = await fetchBurst(60_000);
+    expect(inFirstTurn).toBeLessThan(inAll / 2);
+  });
+
+  test("a server skips the fetchSockets() calls that have timed out while they waited", async () => {
+    const { inAll } = await fetchBurst(Number.MIN_VALUE);
+    expect(inAll).toBeLessThan(5_000);
   });
 
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
