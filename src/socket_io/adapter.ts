@@ -273,6 +273,13 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     }
   }
 
+  countTargets(message: Message): number {
+    if (!("to" in message)) return 0;
+    const { rooms } = message.to;
+    if (rooms.length === 0) return this.sids.size;
+    return rooms.reduce((sum, { name }) => sum + (this.rooms.get(name)?.size ?? 0), 0);
+  }
+
   /**
    * Sends an event to this server's clients, and forwards their acknowledgements to `nodeId`. Returns the
    * number of clients.

@@ -3,9 +3,10 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/deque.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
@@ -37,6 +38,13 @@ const UNANSWERED_BYTES_MAX = 67_108_864;
  * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
  */
 const TURN_SOCKETS = 2_000;
+/**
+ * For how many local sockets the node handles messages before it yields to the event loop. A burst of 2,000 events for
+ * 1,000 clients would otherwise block the node until its peers declare it down, and it would miss the next events.
+ */
+const TURN_TARGETS = 10_000;
+/** The maximum total size of the received batches that wait for their turn, in bytes. */
+const BACKLOG_BYTES_MAX = 33_554_432;
 
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
@@ -59,6 +67,8 @@ export interface LocalNamespace<Message> {
    * or undefined if there is none.
    */
   receive(message: Message, nodeId: string): unknown;
+  /** Estimates how many local sockets a message affects. Default 0. */
+  countTargets?(message: Message): number;
 }
 
 /** What the other servers have answered. */
@@ -86,6 +96,10 @@ export class LocalServers<Message> {
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
+  readonly #receiving: PacedJobs;
+  /** One job for each received batch that is not handled completely, oldest first. */
+  readonly #backlog = new Deque<Iterable<number>>();
+  readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
   #batchBytes = 0;
@@ -94,6 +108,7 @@ export class LocalServers<Message> {
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
     this.fetches = new PacedJobs(cluster.serving.clock, TURN_SOCKETS);
+    this.#receiving = new PacedJobs(cluster.serving.clock, TURN_TARGETS);
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
@@ -212,22 +227,53 @@ export class LocalServers<Message> {
         "cannot read a Socket.IO message: expected a binary batch, got text",
       );
     }
+    // Copies the envelopes, so that a malformed batch throws here. A job must not throw.
+    const envelopes = (decodeCbor(data) as Envelope[]).map((each): Envelope => [...each]);
+    if (!this.#backlogBudget.take(data.byteLength)) {
+      throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
+    }
+    const answers = await new Promise<unknown[]>((resolve, reject) => {
+      this.#backlog.pushBack(this.#dispatch(envelopes, nodeId, resolve, reject));
+      if (this.#backlog.size === 1) this.#receiving.run(this.#handleBacklog());
+    }).finally(() => this.#backlogBudget.give(data.byteLength));
+    const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
+    return given.length === 0 ? "" : encodeValue(given);
+  }
+
+  /** Handles the batches one after the other. As separate jobs, their steps would alternate. */
+  *#handleBacklog(): Job {
+    for (let batch = this.#backlog.front(); batch !== undefined; batch = this.#backlog.front()) {
+      yield* batch;
+      this.#backlog.popFront();
+    }
+  }
+
+  /** Passes each message of a batch to its namespaces, and yields the cost. */
+  *#dispatch(
+    envelopes: readonly Envelope[],
+    nodeId: string,
+    resolve: (answers: unknown[]) => void,
+    reject: (thrown: unknown) => void,
+  ): Iterable<number> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
-    for (const [sender, namespace, message] of decodeCbor(data) as Envelope[]) {
+    for (const [sender, namespace, encoded] of envelopes) {
+      let cost = 0;
       for (const [id, local] of this.#byName.get(namespace) ?? []) {
         if (id === sender) continue;
         try {
-          answers.push(local.receive(decodeValue(message) as Message, nodeId));
+          const message = decodeValue(encoded) as Message;
+          cost += local.countTargets?.(message) ?? 0;
+          answers.push(local.receive(message, nodeId));
         } catch (thrown) {
-          // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
+          // Rejects only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);
         }
       }
+      yield cost;
     }
-    if (errors.length > 0) throw errors[0];
-    const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
-    return given.length === 0 ? "" : encodeValue(given);
+    if (errors.length > 0) reject(errors[0]);
+    else resolve(answers);
   }
 }
 

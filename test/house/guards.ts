@@ -1039,6 +1039,22 @@ const GUARANTEES: readonly Guard[] = [
     testName: "the events that one server emits arrive in order at the clients of all servers",
   },
   {
+    harm: "a burst of Socket.IO events blocks the node that receives them",
+    file: "src/socket_io/local_servers.ts",
+    guard: "yield cost;",
+    instead: "",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "a burst of events for many clients is handled over several turns of the event loop, in order",
+  },
+  {
+    harm: "Socket.IO events that wait for their turn fill a node's memory",
+    file: "src/socket_io/local_servers.ts",
+    guard: "!this.#backlogBudget.take(data.byteLength)",
+    instead: "false",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "a node drops the events of other servers while 32 MiB of them wait for their turn",
+  },
+  {
     harm: "many calls of fetchSockets() block the node that answers them",
     file: "src/socket_io/adapter.ts",
     guard: "cost: result?.length ?? 0",

@@ -126,6 +126,16 @@ describe("events for clients", () => {
     await until("all clients have the last event", () => heard.flat().length === 3);
   });
 
+  test("an event from another server counts towards the budget of a turn with the number of its clients", async () => {
+    await using servers = await three();
+    const [{ io, socket }] = servers.all;
+    const countFor = (...names: string[]): number => {
+      const to = { rooms: names.map((name) => ({ name })), except: [], flags: {} };
+      return (io.sockets.adapter as ClusterAdapter).countTargets({ type: "broadcast", packet: {}, to });
+    };
+    expect([countFor(), countFor("empty"), countFor("empty", socket.id)]).toEqual([1, 0, 1]);
+  });
+
   test("emitting a value that Socket.IO cannot encode throws at once, and later events still arrive", async () => {
     await using servers = await three();
     const [a] = servers.all;

@@ -1,10 +1,12 @@
 import { expect, test } from "bun:test";
-import { decodeCbor } from "../../src/lib/cbor.ts";
+import type { Bytes } from "../../src/lib/bytes.ts";
+import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { type AdapterCluster, LocalServers } from "../../src/socket_io/local_servers.ts";
-import { decodeValue } from "../../src/socket_io/values.ts";
+import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
+import { codeOf } from "../support/code_of.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 /** Returns a fake cluster that records outgoing batches in `batches` instead of sending them. */
@@ -79,4 +81,38 @@ test("a node that pauses for less than a long peerTimeoutMs misses none of a ste
   await sim.clock.advance(1_000);
   await sim.stop();
   expect(received).toBe(10_100);
+});
+
+test("a burst of events for many clients is handled over several turns of the event loop, in order", async () => {
+  const sim = new SimCluster(1);
+  const [a, b] = [await sim.node("a"), await sim.node("b")];
+  await sim.whole();
+  const received: string[] = [];
+  const receive = (message: string): void => void received.push(message);
+  new LocalServers<string>(b.cluster).join({ namespace: "/", receive, countTargets: () => 1_000_000 });
+  const servers = new LocalServers<string>(a.cluster);
+  const id = servers.join({ namespace: "/", receive: () => undefined });
+  for (const message of ["1", "2", "3"]) servers.tell(id, "/", message);
+  const asked = servers.ask(id, "/", "4", 1_000);
+  // A malformed batch must not stop the later ones.
+  void a.cluster.requestNodes("socket.io", encodeCbor([null]));
+  servers.tell(id, "/", "5");
+  await sim.clock.runUntil(() => received.length > 0);
+  expect(received.length).toBeLessThan(3);
+  await sim.settle(asked);
+  await sim.clock.runUntil(() => received.length === 5);
+  await sim.stop();
+  expect(received).toEqual(["1", "2", "3", "4", "5"]);
+});
+
+test("a node drops the events of other servers while 32 MiB of them wait for their turn", async () => {
+  const { cluster } = recorder();
+  let handle: (data: Bytes, from: { nodeId: string }) => unknown = () => {};
+  const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
+  const servers = new LocalServers<string>({ ...cluster, onNodeRequest });
+  servers.join({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
+  const batch = encodeCbor([["other", "/", encodeValue("x".repeat(12_000_000))]]);
+  const send = (): Promise<string> => codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
+  expect(await Promise.all([send(), send(), send()])).toEqual(["resolved", "resolved", "backpressure"]);
+  expect(await send()).toBe("resolved");
 });
