@@ -123,6 +123,7 @@ export interface Channel {
    * or guest that started after the disconnect does not list the member.
    *
    * Each call copies the whole list. In a burst of calls, the later ones wait, so that the node stays responsive.
+   * While lists with three million members in total are waiting, further calls reject with `backpressure`.
    */
   members(): Promise<Member[]>;
   /**

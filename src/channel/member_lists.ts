@@ -1,5 +1,6 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
@@ -17,6 +18,11 @@ const TURN_CHARACTERS = 1_000_000;
  * calls `members()`, the death of a node causes thousands of calls at once.
  */
 const TURN_MEMBERS = 10_000;
+/**
+ * The maximum number of members in all lists that wait to be copied. Copying them takes about five seconds. With a
+ * longer queue, an `authorize` that calls `members()` would always time out.
+ */
+const WAITING_MEMBERS_MAX = 3_000_000;
 /** Sending one presence event counts as encoding this many characters. */
 const EVENT_CHARACTERS = 100;
 
@@ -49,6 +55,7 @@ export class MemberLists {
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
   /** The tail of each channel's queue of member lists to encode as JSON. */
   readonly #lastTexts = new Map<string, Promise<string>>();
+  #waitingMembers = 0;
 
   constructor(
     { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
@@ -76,7 +83,14 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#sharedListing(name) : [];
-    await this.#copies.spend(presence?.count() ?? listed.length);
+    const count = presence?.count() ?? listed.length;
+    if (this.#waitingMembers >= WAITING_MEMBERS_MAX) {
+      const why = "too many calls of members() are waiting";
+      throw new FlotillaError("backpressure", `cannot list the members of channel ${shown(name)}: ${why}`);
+    }
+    this.#waitingMembers += count;
+    await this.#copies.spend(count);
+    this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();
     return (presence?.members() ?? listed).map(copyOf);

@@ -1,12 +1,14 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { Attendance } from "../../src/channel/attendance.ts";
+import { MemberLists } from "../../src/channel/member_lists.ts";
 import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import type { FakeSink } from "../support/fake_sink.ts";
+import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
 interface World extends AsyncDisposable {
@@ -1084,6 +1086,17 @@ describe("members", () => {
       expect(await sim.settle(Promise.all(lengths))).toEqual(ids.map(() => 200));
     },
   );
+
+  test("members() rejects with `backpressure` while lists with three million members are waiting", async () => {
+    const clock = new SimClock();
+    const presence = { count: () => 1_000_000, members: () => [] };
+    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
+    const codes = Promise.all([1, 2, 3, 4].map(() => codeOf(lists.ofChannel("room"))));
+    await clock.advance(10);
+    expect(await codes).toEqual(["resolved", "resolved", "resolved", "backpressure"]);
+    expect(await codeOf(lists.ofChannel("room"))).toBe("resolved");
+  });
 
   test("when a node with many channel members dies, the `leave` events are sent over several turns of the event loop", async () => {
     await using it = await world(ROOMS);

@@ -673,7 +673,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "the death of a node blocks the others, if a `leave` listener calls members()",
     file: "src/channel/member_lists.ts",
-    guard: "await this.#copies.spend(presence?.count() ?? listed.length);",
+    guard: "await this.#copies.spend(count);",
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName: "a burst of members() calls in room:1 is answered over several turns",
