@@ -65,7 +65,7 @@ type ServerAnswer = { readonly isMissing: true } | { readonly isMissing: false; 
 /** The application's view of a socket on another server. */
 interface RemoteSocket {
   readonly id: string;
-  readonly handshake: object;
+  readonly handshake: { readonly auth: unknown };
   readonly rooms: Iterable<string>;
   readonly data: unknown;
 }
@@ -267,12 +267,17 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "broadcastWithAck":
         return this.#askClients(message, nodeId);
       case "fetch":
-        return super.fetchSockets(optionsOf(message.to)).then((sockets) =>
-          sockets.flatMap((socket) => this.#encoded(socket))
-        );
+        return this.#fetch(message.to);
       case "count":
         return true;
     }
+  }
+
+  countTargets(message: Message): number {
+    if (!("to" in message)) return 0;
+    const { rooms } = message.to;
+    if (rooms.length === 0) return this.sids.size;
+    return rooms.reduce((sum, { name }) => sum + (this.rooms.get(name)?.size ?? 0), 0);
   }
 
   /**
@@ -281,14 +286,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
+    // A request that times out is removed from the queue, so it must last as long as the other server waits.
+    const timeoutMs = timeoutOf(to.flags);
     const send = (values: readonly Bytes[]): Promise<unknown> =>
-      this.#cluster.requestNode(nodeId, acks, encodeCbor(values)).catch((thrown) => {
+      this.#cluster.requestNode(nodeId, acks, encodeCbor(values), { timeoutMs }).catch((thrown) => {
         if (!hasCode(thrown, "backpressure") && !hasCode(thrown, "too-large")) throw thrown;
         const warning = "acknowledgements for another Socket.IO server were lost";
         this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });
       });
     const acknowledgements = new Acknowledgements(send, (sending) => this.#servers.track(sending));
-    const end = this.#wait(timeoutOf(to.flags), () => {
+    const end = this.#wait(timeoutMs, () => {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
       // server that emitted the event.
@@ -302,23 +309,36 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
+  /** Resolves with the encoded sockets, or with undefined if the caller has stopped waiting before its turn. */
+  async #fetch(to: Target): Promise<Bytes[] | undefined> {
+    const { clock } = this.#cluster.serving;
+    const deadline = clock.now() + timeoutOf(to.flags);
+    const sockets = await super.fetchSockets(optionsOf(to));
+    return await this.#servers.fetches.call(() => {
+      const result = clock.now() > deadline ? undefined : sockets.flatMap((each) => this.#encoded(each));
+      return { result, cost: result?.length ?? 0 };
+    });
+  }
+
   /**
    * Encodes the socket fields that other servers may see. Returns an empty list if encoding fails, for
    * example because `data` contains a circular reference.
    */
   #encoded({ id, handshake, rooms, data }: RemoteSocket): Bytes[] {
-    try {
-      // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
-      return [
-        encodeValue({ id, handshake: { ...handshake, sessionStore: undefined }, rooms: [...rooms], data }),
-      ];
-    } catch (thrown) {
-      this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
-        socket: id,
-        reason: reasonOf(thrown),
-      });
-      return [];
+    // The client chooses `auth`. Without the second attempt, it could hide by nesting `auth` too deeply.
+    for (const auth of [handshake.auth, {}]) {
+      try {
+        // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
+        const shared = { ...handshake, auth, sessionStore: undefined };
+        return [encodeValue({ id, handshake: shared, rooms: [...rooms], data })];
+      } catch (thrown) {
+        this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
+          socket: id,
+          reason: reasonOf(thrown),
+        });
+      }
     }
+    return [];
   }
 
   /**

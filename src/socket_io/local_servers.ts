@@ -3,8 +3,10 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/deque.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
@@ -15,12 +17,11 @@ const REQUEST = "socket.io";
  */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
- * Once `BUSY_REQUESTS` requests are in flight, each batch waits `BUSY_BATCH_MS` for more messages. Without
- * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request
- * limit.
+ * A batch waits 1 ms for more messages for each `BUSY_REQUESTS` requests that are in flight. Without this delay, an
+ * `await` after every `emit()` would cause one request per event and exceed the node's request limit. The delay
+ * grows, so that steady traffic to a paused node does not reach that limit for 45 seconds.
  */
 const BUSY_REQUESTS = 1_000;
-const BUSY_BATCH_MS = 1;
 /**
  * The timeout for a message to another node. It rarely expires, because the cluster usually detects a lost
  * node much earlier.
@@ -32,6 +33,18 @@ export const DELIVERY_MS = 60_000;
  * stricter limit (`waitingBytesMax`).
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
+/**
+ * How many sockets the node encodes for other servers before it yields to the event loop. If each new client
+ * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
+ */
+const TURN_SOCKETS = 2_000;
+/**
+ * For how many local sockets the node handles messages before it yields to the event loop. A burst of 2,000 events for
+ * 1,000 clients would otherwise block the node until its peers declare it down, and it would miss the next events.
+ */
+const TURN_TARGETS = 10_000;
+/** The maximum total size of the received batches that wait for their turn, in bytes. */
+const BACKLOG_BYTES_MAX = 33_554_432;
 
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
@@ -54,6 +67,8 @@ export interface LocalNamespace<Message> {
    * or undefined if there is none.
    */
   receive(message: Message, nodeId: string): unknown;
+  /** Estimates how many local sockets a message affects. Default 0. */
+  countTargets?(message: Message): number;
 }
 
 /** What the other servers have answered. */
@@ -74,11 +89,17 @@ type Envelope = readonly [sender: string, namespace: string, message: Uint8Array
  * through the cluster.
  */
 export class LocalServers<Message> {
+  /** Paces the answers to the `fetchSockets()` calls of other servers. */
+  readonly fetches: PacedJobs;
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
+  readonly #receiving: PacedJobs;
+  /** One job for each received batch that is not handled completely, oldest first. */
+  readonly #backlog = new Deque<Iterable<number>>();
+  readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
   #batchBytes = 0;
@@ -86,6 +107,8 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
+    this.fetches = new PacedJobs(cluster.serving.clock, TURN_SOCKETS);
+    this.#receiving = new PacedJobs(cluster.serving.clock, TURN_TARGETS);
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
@@ -155,8 +178,9 @@ export class LocalServers<Message> {
   }
 
   #flushLater(): void {
-    if (this.#requestsInFlight < BUSY_REQUESTS) queueMicrotask(() => this.#flush());
-    else this.#cluster.serving.clock.timer(BUSY_BATCH_MS, () => this.#flush());
+    const delayMs = Math.floor(this.#requestsInFlight / BUSY_REQUESTS);
+    if (delayMs === 0) queueMicrotask(() => this.#flush());
+    else this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
   }
 
   #flush(): void {
@@ -203,22 +227,53 @@ export class LocalServers<Message> {
         "cannot read a Socket.IO message: expected a binary batch, got text",
       );
     }
+    // Copies the envelopes, so that a malformed batch throws here. A job must not throw.
+    const envelopes = (decodeCbor(data) as Envelope[]).map((each): Envelope => [...each]);
+    if (!this.#backlogBudget.take(data.byteLength)) {
+      throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
+    }
+    const answers = await new Promise<unknown[]>((resolve, reject) => {
+      this.#backlog.pushBack(this.#dispatch(envelopes, nodeId, resolve, reject));
+      if (this.#backlog.size === 1) this.#receiving.run(this.#handleBacklog());
+    }).finally(() => this.#backlogBudget.give(data.byteLength));
+    const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
+    return given.length === 0 ? "" : encodeValue(given);
+  }
+
+  /** Handles the batches one after the other. As separate jobs, their steps would alternate. */
+  *#handleBacklog(): Job {
+    for (let batch = this.#backlog.front(); batch !== undefined; batch = this.#backlog.front()) {
+      yield* batch;
+      this.#backlog.popFront();
+    }
+  }
+
+  /** Passes each message of a batch to its namespaces, and yields the cost. */
+  *#dispatch(
+    envelopes: readonly Envelope[],
+    nodeId: string,
+    resolve: (answers: unknown[]) => void,
+    reject: (thrown: unknown) => void,
+  ): Iterable<number> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
-    for (const [sender, namespace, message] of decodeCbor(data) as Envelope[]) {
+    for (const [sender, namespace, encoded] of envelopes) {
+      let cost = 0;
       for (const [id, local] of this.#byName.get(namespace) ?? []) {
         if (id === sender) continue;
         try {
-          answers.push(local.receive(decodeValue(message) as Message, nodeId));
+          const message = decodeValue(encoded) as Message;
+          cost += local.countTargets?.(message) ?? 0;
+          answers.push(local.receive(message, nodeId));
         } catch (thrown) {
-          // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
+          // Rejects only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);
         }
       }
+      yield cost;
     }
-    if (errors.length > 0) throw errors[0];
-    const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
-    return given.length === 0 ? "" : encodeValue(given);
+    if (errors.length > 0) reject(errors[0]);
+    else resolve(answers);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
-import { connect, serve, silentLogger } from "../../mod.ts";
+import { type ChannelAccess, connect, serve, silentLogger } from "../../mod.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
 import {
@@ -77,6 +77,24 @@ describe("a client", () => {
     expect(code).toBe("pending");
     await clock.advance(200);
     expect(code).toBe("handler-failed");
+  });
+
+  test("a client that subscribes twice at once cannot block a node whose authorize removes it from its other room", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    let calls = 0;
+    async function authorize({ name }: ChannelAccess): Promise<boolean> {
+      // The virtual time stands still while the node is blocked, so only this limit would end an endless loop.
+      if (++calls < 1_000) await cluster.channel(name === "x" ? "y" : "x").remove("ann");
+      return true;
+    }
+    const client = openClient(cluster, "ann", { isSdk: true, handlers: { authorize } });
+    for (const [number, channel] of ["x", "y"].entries()) {
+      client.message(encodeRequest({ ...request(TOPIC.subscribe, JSON.stringify({ channel })), number }));
+    }
+    await sim.clock.advance(1);
+    await sim.stop();
+    expect(calls).toBeLessThan(100);
   });
 
   test.each([
@@ -711,7 +729,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
     emit = listener;
     return () => {};
   };
-  feeds.add("room", { members: () => [], watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
+  feeds.add("room", { watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
   const burst = async (count: number): Promise<string[]> => {
     const ids = Array.from({ length: count }, (_, index) => `${index}`);
     for (const connectionId of ids) {
@@ -737,7 +755,7 @@ test("the waiting presence events of all channels share one limit, and a watcher
     listeners.push(listener);
     return () => {};
   };
-  for (let room = 0; room < 10; room++) feeds.add(`${room}`, { members: () => [], watch }, outbox);
+  for (let room = 0; room < 10; room++) feeds.add(`${room}`, { watch }, outbox);
   const member = { connectionId: "x", userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 };
   for (let count = 0; count < 2_000; count++) for (const emit of listeners) emit("join", member);
   await clock.advance(1);
@@ -764,7 +782,7 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
     for (let count = 0; count < 1_000; count++) {
       const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
       if (name === "quiet") quietOutboxes.add(outbox);
-      feeds.add(name, { members: () => [], watch }, outbox);
+      feeds.add(name, { watch }, outbox);
     }
     return () => emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
   };

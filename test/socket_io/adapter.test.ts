@@ -5,6 +5,7 @@ import { describe, expect, test } from "bun:test";
 import type { Logger } from "../../mod.ts";
 import { createCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
+import type { ClusterAdapter } from "../../src/socket_io/adapter.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
@@ -125,6 +126,16 @@ describe("events for clients", () => {
     await until("all clients have the last event", () => heard.flat().length === 3);
   });
 
+  test("an event from another server counts towards the budget of a turn with the number of its clients", async () => {
+    await using servers = await three();
+    const [{ io, socket }] = servers.all;
+    const countFor = (...names: string[]): number => {
+      const to = { rooms: names.map((name) => ({ name })), except: [], flags: {} };
+      return (io.sockets.adapter as ClusterAdapter).countTargets({ type: "broadcast", packet: {}, to });
+    };
+    expect([countFor(), countFor("empty"), countFor("empty", socket.id)]).toEqual([1, 0, 1]);
+  });
+
   test("emitting a value that Socket.IO cannot encode throws at once, and later events still arrive", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -230,6 +241,27 @@ describe("acknowledgements of clients", () => {
     );
   });
 
+  test(
+    "an acknowledgement that is queued for a slow node for longer than deliveryTimeoutMs still arrives",
+    async () => {
+      await using servers = await three({ deliveryTimeoutMs: 10, peerTimeoutMs: 60_000 });
+      const [a, b] = servers.all;
+      const asked = new Promise<(value: number) => void>((resolve) => b.client.on("question", resolve));
+      const answers = a.io.to(b.socket.id).timeout(10_000).emitWithAck("question");
+      const acknowledge = await asked;
+      servers.hub.block("b", "a");
+      // This event fills the lane.
+      b.io.serverSideEmit("long", Buffer.alloc(7_000_000));
+      acknowledge(42);
+      await new Promise((resolve) => b.socket.on("acknowledged", resolve) && b.client.emit("acknowledged"));
+      // This request began after the acknowledgement, and times out after `deliveryTimeoutMs`.
+      await b.cluster.requestNode("a", "anything", "").catch(() => {});
+      servers.hub.heal();
+      expect(await answers).toEqual([42]);
+    },
+    20_000,
+  );
+
   test("a call with a timeout of 0 still reaches the other servers", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -280,6 +312,39 @@ describe("sockets of other servers", () => {
     const found = await a.io.fetchSockets();
     expect(found.map(({ id }) => id).sort()).toEqual([a.socket.id, `${other.id}`, c.socket.id].sort());
     other.disconnect();
+  });
+
+  test("a client cannot hide from fetchSockets() by sending an `auth` that is too deeply nested to encode", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, b] = servers.all;
+    const connected = new Promise<{ id: string }>((resolve) => b.io.of("/game").on("connection", resolve));
+    b.client.io.engine.write(`0/game,{"token":${"[".repeat(100_000)}${"]".repeat(100_000)}}`);
+    const { id } = await connected;
+    const found = await a.io.of("/game").fetchSockets();
+    expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
+  });
+
+  /** Lets a node receive 5,000 calls of `fetchSockets()` at once. Counts how often it reads its socket's data. */
+  async function fetchBurst(timeout: number): Promise<{ inFirstTurn: number; inAll: number }> {
+    await using servers = await three();
+    const [, b] = servers.all;
+    let inAll = 0;
+    Object.defineProperty(b.socket, "data", { get: () => void inAll++ });
+    const adapter = b.io.sockets.adapter as ClusterAdapter;
+    const to = { rooms: [], except: [], flags: { timeout } };
+    const counted = new Promise<number>((resolve) => systemClock.timer(0, () => resolve(inAll)));
+    await Promise.all(Array.from({ length: 5_000 }, () => adapter.receive({ type: "fetch", to }, "a")));
+    return { inFirstTurn: await counted, inAll };
+  }
+
+  test("a server answers a burst of fetchSockets() calls over several turns of the event loop", async () => {
+    const { inFirstTurn, inAll } = await fetchBurst(60_000);
+    expect(inFirstTurn).toBeLessThan(inAll / 2);
+  });
+
+  test("a server skips the fetchSockets() calls that have timed out while they waited", async () => {
+    const { inAll } = await fetchBurst(Number.MIN_VALUE);
+    expect(inAll).toBeLessThan(5_000);
   });
 
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
