@@ -262,8 +262,10 @@ export interface ClientChannel {
    * subscribed. Rejects like `FlotillaClient.request()`, and also with `unauthorized` if the client may not
    * publish.
    *
-   * Publications that are sent on one connection to one channel keep their order. After a reconnect, a new
-   * publication can overtake an earlier one that still waits for `authorize`. To prevent this, await each call.
+   * Publications that are sent on one connection to one channel keep their order. After a reconnect, a
+   * publication can overtake an earlier one that still waits for `authorize`. This includes a publication that the
+   * SDK repeats because it was lost with the old connection. To prevent this, await each call.
+   *
    * A publication that was rejected with `node-lost` or `timeout` may still arrive, even after newer ones.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
