@@ -3,11 +3,11 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deque } from "../lib/deque.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
+import { PacedQueue } from "./paced_queue.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** Socket.IO servers send all their messages to each other as node-to-node requests with this name. */
@@ -96,9 +96,8 @@ export class LocalServers<Message> {
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
-  readonly #receiving: PacedJobs;
-  /** One job for each received batch that is not handled completely, oldest first. */
-  readonly #backlog = new Deque<Iterable<number>>();
+  /** Has one job for each received batch that is not handled completely. */
+  readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
@@ -108,7 +107,7 @@ export class LocalServers<Message> {
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
     this.fetches = new PacedJobs(cluster.serving.clock, TURN_SOCKETS);
-    this.#receiving = new PacedJobs(cluster.serving.clock, TURN_TARGETS);
+    this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
@@ -227,34 +226,25 @@ export class LocalServers<Message> {
         "cannot read a Socket.IO message: expected a binary batch, got text",
       );
     }
-    // Copies the envelopes, so that a malformed batch throws here. A job must not throw.
-    const envelopes = (decodeCbor(data) as Envelope[]).map((each): Envelope => [...each]);
     if (!this.#backlogBudget.take(data.byteLength)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
-    const answers = await new Promise<unknown[]>((resolve, reject) => {
-      this.#backlog.pushBack(this.#dispatch(envelopes, nodeId, resolve, reject));
-      if (this.#backlog.size === 1) this.#receiving.run(this.#handleBacklog());
-    }).finally(() => this.#backlogBudget.give(data.byteLength));
+    const answers = await this.#backlog.run(this.#handleBatch(data, nodeId));
     const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
     return given.length === 0 ? "" : encodeValue(given);
   }
 
-  /** Handles the batches one after the other. As separate jobs, their steps would alternate. */
-  *#handleBacklog(): Job {
-    for (let batch = this.#backlog.front(); batch !== undefined; batch = this.#backlog.front()) {
-      yield* batch;
-      this.#backlog.popFront();
+  /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
+  *#handleBatch(data: Bytes, nodeId: string): Generator<number, unknown[]> {
+    try {
+      return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId);
+    } finally {
+      this.#backlogBudget.give(data.byteLength);
     }
   }
 
-  /** Passes each message of a batch to its namespaces, and yields the cost. */
-  *#dispatch(
-    envelopes: readonly Envelope[],
-    nodeId: string,
-    resolve: (answers: unknown[]) => void,
-    reject: (thrown: unknown) => void,
-  ): Iterable<number> {
+  /** Passes each message of a batch to its namespaces, and yields the cost. Returns the answers. */
+  *#dispatch(envelopes: readonly Envelope[], nodeId: string): Generator<number, unknown[]> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
     for (const [sender, namespace, encoded] of envelopes) {
@@ -266,14 +256,14 @@ export class LocalServers<Message> {
           cost += local.countTargets?.(message) ?? 0;
           answers.push(local.receive(message, nodeId));
         } catch (thrown) {
-          // Rejects only after the loop, so that the rest of the batch is handled. The cluster logs the error.
+          // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);
         }
       }
       yield cost;
     }
-    if (errors.length > 0) reject(errors[0]);
-    else resolve(answers);
+    if (errors.length > 0) throw errors[0];
+    return answers;
   }
 }
 

@@ -4,7 +4,7 @@ import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { type AdapterCluster, LocalServers } from "../../src/socket_io/local_servers.ts";
+import { type AdapterCluster, type LocalNamespace, LocalServers } from "../../src/socket_io/local_servers.ts";
 import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
@@ -105,14 +105,27 @@ test("a burst of events for many clients is handled over several turns of the ev
   expect(received).toEqual(["1", "2", "3", "4", "5"]);
 });
 
-test("a node drops the events of other servers while 32 MiB of them wait for their turn", async () => {
+/** Returns a function that passes a batch of messages from another node to `local`, and returns the outcome. */
+function receiver(local: LocalNamespace<string>): (...messages: string[]) => Promise<string> {
   const { cluster } = recorder();
   let handle: (data: Bytes, from: { nodeId: string }) => unknown = () => {};
   const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
-  const servers = new LocalServers<string>({ ...cluster, onNodeRequest });
-  servers.join({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
-  const batch = encodeCbor([["other", "/", encodeValue("x".repeat(12_000_000))]]);
-  const send = (): Promise<string> => codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
+  new LocalServers<string>({ ...cluster, onNodeRequest }).join(local);
+  return (...messages) => {
+    const batch = encodeCbor(messages.map((message) => ["other", "/", encodeValue(message)]));
+    return codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
+  };
+}
+
+test("a node drops the events of other servers while 32 MiB of them wait for their turn", async () => {
+  const receive = receiver({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
+  const send = (): Promise<string> => receive("x".repeat(12_000_000));
   expect(await Promise.all([send(), send(), send()])).toEqual(["resolved", "resolved", "backpressure"]);
   expect(await send()).toBe("resolved");
+});
+
+test("events that are handled at once do not count towards the limit for waiting events", async () => {
+  const receive = receiver({ namespace: "/", receive: () => undefined });
+  const send = (): Promise<string> => receive("x".repeat(17_000_000));
+  expect(await Promise.all([send(), send()])).toEqual(["resolved", "resolved"]);
 });
