@@ -254,7 +254,10 @@ export class LocalServers<Message> {
         try {
           const message = decodeValue(encoded) as Message;
           cost += local.countTargets?.(message) ?? 0;
-          answers.push(local.receive(message, nodeId));
+          const answer = local.receive(message, nodeId);
+          // The answers may be awaited only in a later turn. An unhandled rejection would end the process.
+          if (answer instanceof Promise) answer.catch(() => {});
+          answers.push(answer);
         } catch (thrown) {
           // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { type AdapterCluster, type LocalNamespace, LocalServers } from "../../src/socket_io/local_servers.ts";
@@ -128,4 +129,14 @@ test("events that are handled at once do not count towards the limit for waiting
   const receive = receiver({ namespace: "/", receive: () => undefined });
   const send = (): Promise<string> => receive("x".repeat(17_000_000));
   expect(await Promise.all([send(), send()])).toEqual(["resolved", "resolved"]);
+});
+
+test("an answer that fails while its batch waits for the next turn causes no unhandled rejection", async () => {
+  const failure = new FlotillaError("malformed", "cannot answer");
+  const receive = receiver({
+    namespace: "/",
+    receive: () => Promise.reject(failure),
+    countTargets: () => 1_000_000,
+  });
+  expect(await receive("first", "second")).toBe("malformed");
 });
