@@ -309,15 +309,25 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
-  /** Resolves with the encoded sockets, or with undefined if the caller has stopped waiting before its turn. */
+  /** Resolves with the encoded sockets, or with undefined if the caller has stopped waiting. */
   async #fetch(to: Target): Promise<Bytes[] | undefined> {
     const { clock } = this.#cluster.serving;
     const deadline = clock.now() + timeoutOf(to.flags);
     const sockets = await super.fetchSockets(optionsOf(to));
-    return await this.#servers.fetches.call(() => {
-      const result = clock.now() > deadline ? undefined : sockets.flatMap((each) => this.#encoded(each));
-      return { result, cost: result?.length ?? 0 };
-    });
+    return await this.#servers.fetches.run(this.#encodeAll(sockets, deadline));
+  }
+
+  /** Encodes one socket in each step, and yields the milliseconds that it took. Gives up at `deadline`. */
+  *#encodeAll(sockets: readonly RemoteSocket[], deadline: number): Generator<number, Bytes[] | undefined> {
+    const { clock } = this.#cluster.serving;
+    const encoded: Bytes[] = [];
+    for (const socket of sockets) {
+      const startedAt = clock.now();
+      if (startedAt > deadline) return undefined;
+      encoded.push(...this.#encoded(socket));
+      yield clock.now() - startedAt;
+    }
+    return encoded;
   }
 
   /**

@@ -5,7 +5,6 @@ import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import { PacedQueue } from "./paced_queue.ts";
 import { decodeValue, encodeValue } from "./values.ts";
@@ -34,10 +33,11 @@ export const DELIVERY_MS = 60_000;
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 /**
- * How many sockets the node encodes for other servers before it yields to the event loop. If each new client
+ * How long the node encodes sockets for other servers before it yields to the event loop. If each new client
  * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
+ * The limit is a time, because a client can make its socket a thousand times slower to encode with a long `auth`.
  */
-const TURN_SOCKETS = 2_000;
+const TURN_ENCODING_MS = 20;
 /**
  * For how many local sockets the node handles messages before it yields to the event loop. A burst of 2,000 events for
  * 1,000 clients would otherwise block the node until its peers declare it down, and it would miss the next events.
@@ -90,7 +90,7 @@ type Envelope = readonly [sender: string, namespace: string, message: Uint8Array
  */
 export class LocalServers<Message> {
   /** Paces the answers to the `fetchSockets()` calls of other servers. */
-  readonly fetches: PacedJobs;
+  readonly fetches: PacedQueue;
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
@@ -106,7 +106,7 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
-    this.fetches = new PacedJobs(cluster.serving.clock, TURN_SOCKETS);
+    this.fetches = new PacedQueue(cluster.serving.clock, TURN_ENCODING_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
   }
 

@@ -1065,10 +1065,10 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "many calls of fetchSockets() block the node that answers them",
     file: "src/socket_io/adapter.ts",
-    guard: "cost: result?.length ?? 0",
-    instead: "cost: 0",
+    guard: "yield clock.now() - startedAt;",
+    instead: "",
     testFile: "test/socket_io/adapter.test.ts",
-    testName: "a server answers a burst of fetchSockets() calls over several turns of the event loop",
+    testName: "a server yields to the event loop between sockets that take long to encode for fetchSockets()",
   },
   {
     harm: "the clients of a Socket.IO server get its events twice",

@@ -324,27 +324,33 @@ describe("sockets of other servers", () => {
     expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
   });
 
-  /** Lets a node receive 5,000 calls of `fetchSockets()` at once. Counts how often it reads its socket's data. */
+  /**
+   * Lets a server with two sockets receive ten calls of `fetchSockets()` at once. Encoding a socket takes 100 ms, as
+   * it can if the client has sent a long `auth`. Counts the encoded sockets.
+   */
   async function fetchBurst(timeout: number): Promise<{ inFirstTurn: number; inAll: number }> {
-    await using servers = await three();
-    const [, b] = servers.all;
     let inAll = 0;
-    Object.defineProperty(b.socket, "data", { get: () => void inAll++ });
-    const adapter = b.io.sockets.adapter as ClusterAdapter;
+    await using servers = new TestServers();
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + inAll * 100 };
+    const { io, url } = await servers.start("a", { clock });
+    await new Promise((resolve) => io.on("connection", resolve) && connectTo(url));
+    for (const socket of io.sockets.sockets.values()) {
+      Object.defineProperty(socket, "data", { get: () => void inAll++ });
+    }
+    const adapter = io.sockets.adapter as ClusterAdapter;
     const to = { rooms: [], except: [], flags: { timeout } };
     const counted = new Promise<number>((resolve) => systemClock.timer(0, () => resolve(inAll)));
-    await Promise.all(Array.from({ length: 5_000 }, () => adapter.receive({ type: "fetch", to }, "a")));
+    await Promise.all(Array.from({ length: 10 }, () => adapter.receive({ type: "fetch", to }, "b")));
     return { inFirstTurn: await counted, inAll };
   }
 
-  test("a server answers a burst of fetchSockets() calls over several turns of the event loop", async () => {
-    const { inFirstTurn, inAll } = await fetchBurst(60_000);
-    expect(inFirstTurn).toBeLessThan(inAll / 2);
+  test("a server yields to the event loop between sockets that take long to encode for fetchSockets()", async () => {
+    expect(await fetchBurst(60_000)).toEqual({ inFirstTurn: 1, inAll: 20 });
   });
 
   test("a server skips the fetchSockets() calls that have timed out while they waited", async () => {
-    const { inAll } = await fetchBurst(Number.MIN_VALUE);
-    expect(inAll).toBeLessThan(5_000);
+    const { inAll } = await fetchBurst(500);
+    expect(inAll).toBeLessThan(10);
   });
 
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
