@@ -250,7 +250,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   // --- What other servers ask for ---
 
-  receive(message: Message, nodeId: string): unknown {
+  receive(message: Message, nodeId: string, arrivedAt: number): unknown {
     switch (message.type) {
       case "broadcast":
         return super.broadcast(message.packet, optionsOf(message.to));
@@ -267,7 +267,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "broadcastWithAck":
         return this.#askClients(message, nodeId);
       case "fetch":
-        return this.#fetch(message.to);
+        return this.#fetch(message.to, arrivedAt + timeoutOf(message.to.flags));
       case "count":
         return true;
     }
@@ -309,10 +309,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
-  /** Resolves with the encoded sockets, or with undefined if the caller has stopped waiting. */
-  async #fetch(to: Target): Promise<Bytes[] | undefined> {
-    const { clock } = this.#cluster.serving;
-    const deadline = clock.now() + timeoutOf(to.flags);
+  /** Resolves with the encoded sockets, or with undefined at `deadline`, when the caller stops waiting. */
+  async #fetch(to: Target, deadline: number): Promise<Bytes[] | undefined> {
     const sockets = await super.fetchSockets(optionsOf(to));
     return await this.#servers.fetches.run(this.#encodeAll(sockets, deadline));
   }

@@ -64,9 +64,9 @@ export interface LocalNamespace<Message> {
   readonly namespace: string;
   /**
    * Handles a message that another server, on node `nodeId`, sent to this namespace. Returns the answer,
-   * or undefined if there is none.
+   * or undefined if there is none. `arrivedAt` is the `Clock.now()` at which the message reached this node.
    */
-  receive(message: Message, nodeId: string): unknown;
+  receive(message: Message, nodeId: string, arrivedAt: number): unknown;
   /** Estimates how many local sockets a message affects. Default 0. */
   countTargets?(message: Message): number;
 }
@@ -229,22 +229,28 @@ export class LocalServers<Message> {
     if (!this.#backlogBudget.take(data.byteLength)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
-    const answers = await this.#backlog.run(this.#handleBatch(data, nodeId));
+    const answers = await this.#backlog.run(
+      this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()),
+    );
     const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
     return given.length === 0 ? "" : encodeValue(given);
   }
 
   /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
-  *#handleBatch(data: Bytes, nodeId: string): Generator<number, unknown[]> {
+  *#handleBatch(data: Bytes, nodeId: string, arrivedAt: number): Generator<number, unknown[]> {
     try {
-      return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId);
+      return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId, arrivedAt);
     } finally {
       this.#backlogBudget.give(data.byteLength);
     }
   }
 
   /** Passes each message of a batch to its namespaces, and yields the cost. Returns the answers. */
-  *#dispatch(envelopes: readonly Envelope[], nodeId: string): Generator<number, unknown[]> {
+  *#dispatch(
+    envelopes: readonly Envelope[],
+    nodeId: string,
+    arrivedAt: number,
+  ): Generator<number, unknown[]> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
     for (const [sender, namespace, encoded] of envelopes) {
@@ -254,7 +260,7 @@ export class LocalServers<Message> {
         try {
           const message = decodeValue(encoded) as Message;
           cost += local.countTargets?.(message) ?? 0;
-          const answer = local.receive(message, nodeId);
+          const answer = local.receive(message, nodeId, arrivedAt);
           // The answers may be awaited only in a later turn. An unhandled rejection would end the process.
           if (answer instanceof Promise) answer.catch(() => {});
           answers.push(answer);

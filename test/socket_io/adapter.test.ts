@@ -340,7 +340,9 @@ describe("sockets of other servers", () => {
     const adapter = io.sockets.adapter as ClusterAdapter;
     const to = { rooms: [], except: [], flags: { timeout } };
     const counted = new Promise<number>((resolve) => systemClock.timer(0, () => resolve(inAll)));
-    await Promise.all(Array.from({ length: 10 }, () => adapter.receive({ type: "fetch", to }, "b")));
+    await Promise.all(
+      Array.from({ length: 10 }, () => adapter.receive({ type: "fetch", to }, "b", clock.now())),
+    );
     return { inFirstTurn: await counted, inAll };
   }
 
@@ -351,6 +353,25 @@ describe("sockets of other servers", () => {
   test("a server skips the fetchSockets() calls that have timed out while they waited", async () => {
     const { inAll } = await fetchBurst(500);
     expect(inAll).toBeLessThan(10);
+  });
+
+  /** Calls `fetchSockets()` behind events that keep the other server busy for longer than the call's timeout. */
+  async function lateFetch(): Promise<{ found: number; warnings: unknown[] }> {
+    let busyMs = 0;
+    const warnings: unknown[] = [];
+    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + busyMs };
+    await using servers = new TestServers();
+    const a = await servers.start("a", { clock, logger });
+    const b = await servers.add(a.cluster);
+    (b.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
+    b.io.on("work", (ms: number) => void (busyMs += ms));
+    for (const ms of [0, 11_000]) a.io.serverSideEmit("work", ms);
+    return { found: (await a.io.timeout(10_000).fetchSockets()).length, warnings };
+  }
+
+  test("a server skips a fetchSockets() call that has timed out while it waited behind events", async () => {
+    expect((await lateFetch()).found).toBe(1);
   });
 
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
