@@ -7,6 +7,7 @@ import { Acknowledgements } from "./acknowledgements.ts";
 import {
   type AdapterCluster,
   type Answers,
+  ANSWERS_MISSING,
   DELIVERY_MS,
   type LocalNamespace,
   type LocalServers,
@@ -54,7 +55,7 @@ export type Message =
    * acknowledgements by calling `requestNode()` with the topic `acks`.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
-  /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
+  /** The answer is a list of `RemoteSocket`, each encoded with `encodeValue()`, or null if too late. */
   | { readonly type: "fetch"; readonly to: Target }
   /** Counts the servers. Each server answers with `true`. */
   | { readonly type: "count" };
@@ -197,9 +198,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     const others = options.flags?.local === true
       ? undefined
-      : this.#ask<Bytes[]>({ type: "fetch", to: targetOf(options) }, timeoutOf(options.flags));
+      : this.#ask<Bytes[] | null>({ type: "fetch", to: targetOf(options) }, timeoutOf(options.flags));
     const own: unknown[] = await super.fetchSockets(options);
-    return [...own, ...(await others)?.answers.flat().map(decodeValue) ?? []];
+    const answers = (await others)?.answers ?? [];
+    // On a busy node, the answer null can arrive before the timer of the request fires.
+    if (answers.includes(null)) {
+      this.#cluster.serving.logger.warn(ANSWERS_MISSING, {
+        reason: "a server was too busy to answer in time",
+      });
+    }
+    return [...own, ...answers.flatMap((sockets) => sockets ?? []).map(decodeValue)];
   }
 
   /** `packet` holds the event name, the arguments and, optionally, an acknowledgement callback. */
@@ -309,19 +317,19 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
-  /** Resolves with the encoded sockets, or with undefined at `deadline`, when the caller stops waiting. */
-  async #fetch(to: Target, deadline: number): Promise<Bytes[] | undefined> {
+  /** Resolves with the encoded sockets, or with null at `deadline`, when the caller stops waiting. */
+  async #fetch(to: Target, deadline: number): Promise<Bytes[] | null> {
     const sockets = await super.fetchSockets(optionsOf(to));
     return await this.#servers.fetches.run(this.#encodeAll(sockets, deadline));
   }
 
   /** Encodes one socket in each step, and yields the milliseconds that it took. Gives up at `deadline`. */
-  *#encodeAll(sockets: readonly RemoteSocket[], deadline: number): Generator<number, Bytes[] | undefined> {
+  *#encodeAll(sockets: readonly RemoteSocket[], deadline: number): Generator<number, Bytes[] | null> {
     const { clock } = this.#cluster.serving;
     const encoded: Bytes[] = [];
     for (const socket of sockets) {
       const startedAt = clock.now();
-      if (startedAt > deadline) return undefined;
+      if (startedAt > deadline) return null;
       encoded.push(...this.#encoded(socket));
       yield clock.now() - startedAt;
     }

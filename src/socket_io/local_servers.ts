@@ -45,6 +45,8 @@ const TURN_ENCODING_MS = 20;
 const TURN_TARGETS = 10_000;
 /** The maximum total size of the received batches that wait for their turn, in bytes. */
 const BACKLOG_BYTES_MAX = 33_554_432;
+/** The warning that is logged if a server does not answer. */
+export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
@@ -165,7 +167,7 @@ export class LocalServers<Message> {
     const delivery = this.#send([[sender, namespace, encoded]], timeoutMs);
     this.track(delivery);
     return delivery.then((replies) => {
-      this.#logFailures("answers of other Socket.IO servers are missing", replies);
+      this.#logFailures(ANSWERS_MISSING, replies);
       return answersIn<Answer>(replies);
     });
   }

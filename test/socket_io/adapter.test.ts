@@ -374,6 +374,10 @@ describe("sockets of other servers", () => {
     expect((await lateFetch()).found).toBe(1);
   });
 
+  test("fetchSockets() logs a warning if a server has skipped the call, even before its own timer fires", async () => {
+    expect((await lateFetch()).warnings).toEqual(["answers of other Socket.IO servers are missing"]);
+  });
+
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
     const warnings: unknown[] = [];
     const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
