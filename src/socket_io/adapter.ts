@@ -283,9 +283,10 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   countTargets(message: Message): number {
     if (!("to" in message)) return 0;
-    const { rooms } = message.to;
+    const { rooms, except } = message.to;
     if (rooms.length === 0) return this.sids.size;
-    return rooms.reduce((sum, { name }) => sum + (this.rooms.get(name)?.size ?? 0), 0);
+    // Socket.IO lists all excluded sockets for each message, even if the target rooms are empty.
+    return [...rooms, ...except].reduce((sum, { name }) => sum + (this.rooms.get(name)?.size ?? 0), 0);
   }
 
   /**

@@ -1055,6 +1055,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "a burst of events for many clients is handled over several turns of the event loop, in order",
   },
   {
+    harm: "a burst of Socket.IO events that exclude a large room blocks the node that receives them",
+    file: "src/socket_io/adapter.ts",
+    guard: "[...rooms, ...except]",
+    instead: "rooms",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "the clients that an event excludes also count towards the budget of a turn",
+  },
+  {
     harm: "Socket.IO events that wait for their turn fill a node's memory",
     file: "src/socket_io/local_servers.ts",
     guard: "!this.#backlogBudget.take(data.byteLength)",

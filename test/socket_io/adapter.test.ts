@@ -136,6 +136,15 @@ describe("events for clients", () => {
     expect([countFor(), countFor("empty"), countFor("empty", socket.id)]).toEqual([1, 0, 1]);
   });
 
+  test("the clients that an event excludes also count towards the budget of a turn", async () => {
+    await using servers = new TestServers();
+    const { io, socket } = await servers.start("a");
+    const to = { rooms: [{ name: "empty" }], except: [{ name: socket.id }], flags: {} };
+    expect((io.sockets.adapter as ClusterAdapter).countTargets({ type: "broadcast", packet: {}, to })).toBe(
+      1,
+    );
+  });
+
   test("emitting a value that Socket.IO cannot encode throws at once, and later events still arrive", async () => {
     await using servers = await three();
     const [a] = servers.all;
