@@ -28,8 +28,8 @@ const BUSY_REQUESTS = 1_000;
 export const DELIVERY_MS = 60_000;
 /**
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
- * at startup, when messages pile up until the peers connect. For connected peers, the cluster has its own,
- * stricter limit (`waitingBytesMax`).
+ * at startup, when messages pile up until the peers connect. It is also reached if several peers have a full
+ * backlog. One slow peer cannot reach it, because `waitingBytesMax` and `BACKLOG_BYTES_MAX` apply first.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 /**
