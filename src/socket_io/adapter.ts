@@ -1,5 +1,6 @@
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
@@ -196,18 +197,23 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   /** Resolves with the matching sockets of all servers. Skips servers that do not answer in time. */
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
-    const others = options.flags?.local === true
-      ? undefined
-      : this.#ask<Bytes[] | null>({ type: "fetch", to: targetOf(options) }, timeoutOf(options.flags));
+    if (options.flags?.local === true) return await super.fetchSockets(options);
+    const others = this.#ask<Bytes[] | null>(
+      { type: "fetch", to: targetOf(options) },
+      timeoutOf(options.flags),
+    );
     const own: unknown[] = await super.fetchSockets(options);
-    const answers = (await others)?.answers ?? [];
+    const { answers } = await others;
+    const { clock, logger } = this.#cluster.serving;
+    const encoded = answers.flatMap((sockets) => sockets ?? []);
+    const decoded = await this.#servers.decodings.run(
+      mapTimed(encoded, decodeValue, clock, clock.now() + ANSWER_MS),
+    );
     // On a busy node, the answer null can arrive before the timer of the request fires.
-    if (answers.includes(null)) {
-      this.#cluster.serving.logger.warn(ANSWERS_MISSING, {
-        reason: "a server was too busy to answer in time",
-      });
+    if (decoded === null || answers.includes(null)) {
+      logger.warn(ANSWERS_MISSING, { reason: "a server was too busy to finish in time" });
     }
-    return [...own, ...answers.flatMap((sockets) => sockets ?? []).map(decodeValue)];
+    return [...own, ...decoded ?? []];
   }
 
   /** `packet` holds the event name, the arguments and, optionally, an acknowledgement callback. */
@@ -321,20 +327,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   /** Resolves with the encoded sockets, or with null at `deadline`, when the caller stops waiting. */
   async #fetch(to: Target, deadline: number): Promise<Bytes[] | null> {
     const sockets = await super.fetchSockets(optionsOf(to));
-    return await this.#servers.fetches.run(this.#encodeAll(sockets, deadline));
-  }
-
-  /** Encodes one socket in each step, and yields the milliseconds that it took. Gives up at `deadline`. */
-  *#encodeAll(sockets: readonly RemoteSocket[], deadline: number): Generator<number, Bytes[] | null> {
-    const { clock } = this.#cluster.serving;
-    const encoded: Bytes[] = [];
-    for (const socket of sockets) {
-      const startedAt = clock.now();
-      if (startedAt > deadline) return null;
-      encoded.push(...this.#encoded(socket));
-      yield clock.now() - startedAt;
-    }
-    return encoded;
+    const job = mapTimed(sockets, (socket) => this.#encoded(socket), this.#cluster.serving.clock, deadline);
+    return (await this.#servers.encodings.run(job))?.flat() ?? null;
   }
 
   /**
@@ -384,6 +378,23 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       this.#events._onServerSideEmit([...args, acknowledge]);
     });
   }
+}
+
+/** Converts one item in each step, and yields the milliseconds that it took. Gives up and returns null at `deadline`. */
+function* mapTimed<Item, Result>(
+  items: readonly Item[],
+  convert: (item: Item) => Result,
+  clock: Clock,
+  deadline: number,
+): Generator<number, Result[] | null> {
+  const results: Result[] = [];
+  for (const item of items) {
+    const startedAt = clock.now();
+    if (startedAt > deadline) return null;
+    results.push(convert(item));
+    yield clock.now() - startedAt;
+  }
+  return results;
 }
 
 /**

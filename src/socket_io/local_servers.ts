@@ -33,11 +33,11 @@ export const DELIVERY_MS = 60_000;
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 /**
- * How long the node encodes sockets for other servers before it yields to the event loop. If each new client
+ * How long the node encodes or decodes sockets before it yields to the event loop. If each new client
  * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
  * The limit is a time, because a client can make its socket a thousand times slower to encode with a long `auth`.
  */
-const TURN_ENCODING_MS = 20;
+const TURN_SOCKETS_MS = 20;
 /**
  * For how many local sockets the node handles messages before it yields to the event loop. A burst of 2,000 events for
  * 1,000 clients would otherwise block the node until its peers declare it down, and it would miss the next events.
@@ -92,7 +92,9 @@ type Envelope = readonly [sender: string, namespace: string, message: Uint8Array
  */
 export class LocalServers<Message> {
   /** Paces the answers to the `fetchSockets()` calls of other servers. */
-  readonly fetches: PacedQueue;
+  readonly encodings: PacedQueue;
+  /** Paces the decoding of the answers to this node's `fetchSockets()` calls. */
+  readonly decodings: PacedQueue;
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
@@ -108,7 +110,8 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
-    this.fetches = new PacedQueue(cluster.serving.clock, TURN_ENCODING_MS);
+    this.encodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
+    this.decodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
   }
 

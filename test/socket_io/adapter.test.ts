@@ -7,6 +7,7 @@ import { createCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
 import type { ClusterAdapter } from "../../src/socket_io/adapter.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
+import { encodeValue } from "../../src/socket_io/values.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
 import { connectTo, heardBy, startServer, TestServers } from "./servers.ts";
@@ -362,6 +363,24 @@ describe("sockets of other servers", () => {
   test("a server skips the fetchSockets() calls that have timed out while they waited", async () => {
     const { inAll } = await fetchBurst(500);
     expect(inAll).toBeLessThan(10);
+  });
+
+  test("fetchSockets() yields to the event loop between sockets that take long to decode", async () => {
+    // Each reading of this clock is 25 ms later, as if every socket had a long `auth`.
+    let [isSlow, busyMs] = [false, 0];
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + (isSlow ? busyMs += 25 : busyMs) };
+    await using servers = new TestServers();
+    const a = await servers.start("a", { clock });
+    const b = await servers.add(a.cluster);
+    let hasYielded = false;
+    (b.io.sockets.adapter as ClusterAdapter).receive = () => {
+      isSlow = true;
+      systemClock.timer(0, () => void (hasYielded = true));
+      return ["x", "y"].map((id) => encodeValue({ id, rooms: [] }));
+    };
+    const found = await a.io.fetchSockets();
+    isSlow = false;
+    expect([found.length, hasYielded]).toEqual([3, true]);
   });
 
   /** Calls `fetchSockets()` behind events that keep the other server busy for longer than the call's timeout. */
