@@ -1,5 +1,6 @@
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
@@ -7,6 +8,7 @@ import { Acknowledgements } from "./acknowledgements.ts";
 import {
   type AdapterCluster,
   type Answers,
+  ANSWERS_MISSING,
   DELIVERY_MS,
   type LocalNamespace,
   type LocalServers,
@@ -54,7 +56,7 @@ export type Message =
    * acknowledgements by calling `requestNode()` with the topic `acks`.
    */
   | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
-  /** The receiver answers with a list of `RemoteSocket`, each encoded with `encodeValue()`. */
+  /** The answer is a list of `RemoteSocket`, each encoded with `encodeValue()`, or null if too late. */
   | { readonly type: "fetch"; readonly to: Target }
   /** Counts the servers. Each server answers with `true`. */
   | { readonly type: "count" };
@@ -195,11 +197,23 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   /** Resolves with the matching sockets of all servers. Skips servers that do not answer in time. */
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
-    const others = options.flags?.local === true
-      ? undefined
-      : this.#ask<Bytes[]>({ type: "fetch", to: targetOf(options) }, timeoutOf(options.flags));
+    if (options.flags?.local === true) return await super.fetchSockets(options);
+    const others = this.#ask<Bytes[] | null>(
+      { type: "fetch", to: targetOf(options) },
+      timeoutOf(options.flags),
+    );
     const own: unknown[] = await super.fetchSockets(options);
-    return [...own, ...(await others)?.answers.flat().map(decodeValue) ?? []];
+    const { answers } = await others;
+    const { clock, logger } = this.#cluster.serving;
+    const encoded = answers.flatMap((sockets) => sockets ?? []);
+    const decoded = await this.#servers.decodings.run(
+      mapTimed(encoded, decodeValue, clock, clock.now() + ANSWER_MS),
+    );
+    // On a busy node, the answer null can arrive before the timer of the request fires.
+    if (decoded === null || answers.includes(null)) {
+      logger.warn(ANSWERS_MISSING, { reason: "a server was too busy to finish in time" });
+    }
+    return [...own, ...decoded ?? []];
   }
 
   /** `packet` holds the event name, the arguments and, optionally, an acknowledgement callback. */
@@ -250,7 +264,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   // --- What other servers ask for ---
 
-  receive(message: Message, nodeId: string): unknown {
+  receive(message: Message, nodeId: string, arrivedAt: number): unknown {
     switch (message.type) {
       case "broadcast":
         return super.broadcast(message.packet, optionsOf(message.to));
@@ -267,7 +281,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "broadcastWithAck":
         return this.#askClients(message, nodeId);
       case "fetch":
-        return this.#fetch(message.to);
+        return this.#fetch(message.to, arrivedAt + timeoutOf(message.to.flags));
       case "count":
         return true;
     }
@@ -275,9 +289,10 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   countTargets(message: Message): number {
     if (!("to" in message)) return 0;
-    const { rooms } = message.to;
+    const { rooms, except } = message.to;
     if (rooms.length === 0) return this.sids.size;
-    return rooms.reduce((sum, { name }) => sum + (this.rooms.get(name)?.size ?? 0), 0);
+    // Socket.IO lists all excluded sockets for each message, even if the target rooms are empty.
+    return [...rooms, ...except].reduce((sum, { name }) => sum + (this.rooms.get(name)?.size ?? 0), 0);
   }
 
   /**
@@ -309,15 +324,11 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
-  /** Resolves with the encoded sockets, or with undefined if the caller has stopped waiting before its turn. */
-  async #fetch(to: Target): Promise<Bytes[] | undefined> {
-    const { clock } = this.#cluster.serving;
-    const deadline = clock.now() + timeoutOf(to.flags);
+  /** Resolves with the encoded sockets, or with null at `deadline`, when the caller stops waiting. */
+  async #fetch(to: Target, deadline: number): Promise<Bytes[] | null> {
     const sockets = await super.fetchSockets(optionsOf(to));
-    return await this.#servers.fetches.call(() => {
-      const result = clock.now() > deadline ? undefined : sockets.flatMap((each) => this.#encoded(each));
-      return { result, cost: result?.length ?? 0 };
-    });
+    const job = mapTimed(sockets, (socket) => this.#encoded(socket), this.#cluster.serving.clock, deadline);
+    return (await this.#servers.encodings.run(job))?.flat() ?? null;
   }
 
   /**
@@ -367,6 +378,23 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       this.#events._onServerSideEmit([...args, acknowledge]);
     });
   }
+}
+
+/** Converts one item in each step, and yields the milliseconds that it took. Gives up and returns null at `deadline`. */
+function* mapTimed<Item, Result>(
+  items: readonly Item[],
+  convert: (item: Item) => Result,
+  clock: Clock,
+  deadline: number,
+): Generator<number, Result[] | null> {
+  const results: Result[] = [];
+  for (const item of items) {
+    const startedAt = clock.now();
+    if (startedAt > deadline) return null;
+    results.push(convert(item));
+    yield clock.now() - startedAt;
+  }
+  return results;
 }
 
 /**

@@ -3,11 +3,10 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deque } from "../lib/deque.ts";
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
+import { PacedQueue } from "./paced_queue.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** Socket.IO servers send all their messages to each other as node-to-node requests with this name. */
@@ -29,15 +28,16 @@ const BUSY_REQUESTS = 1_000;
 export const DELIVERY_MS = 60_000;
 /**
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
- * at startup, when messages pile up until the peers connect. For connected peers, the cluster has its own,
- * stricter limit (`waitingBytesMax`).
+ * at startup, when messages pile up until the peers connect. It is also reached if several peers have a full
+ * backlog. One slow peer cannot reach it, because `waitingBytesMax` and `BACKLOG_BYTES_MAX` apply first.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 /**
- * How many sockets the node encodes for other servers before it yields to the event loop. If each new client
+ * How long the node encodes or decodes sockets before it yields to the event loop. If each new client
  * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
+ * The limit is a time, because a client can make its socket a thousand times slower to encode with a long `auth`.
  */
-const TURN_SOCKETS = 2_000;
+const TURN_SOCKETS_MS = 20;
 /**
  * For how many local sockets the node handles messages before it yields to the event loop. A burst of 2,000 events for
  * 1,000 clients would otherwise block the node until its peers declare it down, and it would miss the next events.
@@ -45,6 +45,8 @@ const TURN_SOCKETS = 2_000;
 const TURN_TARGETS = 10_000;
 /** The maximum total size of the received batches that wait for their turn, in bytes. */
 const BACKLOG_BYTES_MAX = 33_554_432;
+/** The warning that is logged if a server does not answer. */
+export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
 /** The part of the cluster API that the adapter needs. The result of `createCluster()` implements it. */
 export interface AdapterCluster
@@ -64,9 +66,9 @@ export interface LocalNamespace<Message> {
   readonly namespace: string;
   /**
    * Handles a message that another server, on node `nodeId`, sent to this namespace. Returns the answer,
-   * or undefined if there is none.
+   * or undefined if there is none. `arrivedAt` is the `Clock.now()` at which the message reached this node.
    */
-  receive(message: Message, nodeId: string): unknown;
+  receive(message: Message, nodeId: string, arrivedAt: number): unknown;
   /** Estimates how many local sockets a message affects. Default 0. */
   countTargets?(message: Message): number;
 }
@@ -90,15 +92,16 @@ type Envelope = readonly [sender: string, namespace: string, message: Uint8Array
  */
 export class LocalServers<Message> {
   /** Paces the answers to the `fetchSockets()` calls of other servers. */
-  readonly fetches: PacedJobs;
+  readonly encodings: PacedQueue;
+  /** Paces the decoding of the answers to this node's `fetchSockets()` calls. */
+  readonly decodings: PacedQueue;
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
-  readonly #receiving: PacedJobs;
-  /** One job for each received batch that is not handled completely, oldest first. */
-  readonly #backlog = new Deque<Iterable<number>>();
+  /** Has one job for each received batch that is not handled completely. */
+  readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
@@ -107,8 +110,9 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
-    this.fetches = new PacedJobs(cluster.serving.clock, TURN_SOCKETS);
-    this.#receiving = new PacedJobs(cluster.serving.clock, TURN_TARGETS);
+    this.encodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
+    this.decodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
+    this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
@@ -166,7 +170,7 @@ export class LocalServers<Message> {
     const delivery = this.#send([[sender, namespace, encoded]], timeoutMs);
     this.track(delivery);
     return delivery.then((replies) => {
-      this.#logFailures("answers of other Socket.IO servers are missing", replies);
+      this.#logFailures(ANSWERS_MISSING, replies);
       return answersIn<Answer>(replies);
     });
   }
@@ -227,34 +231,31 @@ export class LocalServers<Message> {
         "cannot read a Socket.IO message: expected a binary batch, got text",
       );
     }
-    // Copies the envelopes, so that a malformed batch throws here. A job must not throw.
-    const envelopes = (decodeCbor(data) as Envelope[]).map((each): Envelope => [...each]);
     if (!this.#backlogBudget.take(data.byteLength)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
-    const answers = await new Promise<unknown[]>((resolve, reject) => {
-      this.#backlog.pushBack(this.#dispatch(envelopes, nodeId, resolve, reject));
-      if (this.#backlog.size === 1) this.#receiving.run(this.#handleBacklog());
-    }).finally(() => this.#backlogBudget.give(data.byteLength));
+    const answers = await this.#backlog.run(
+      this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()),
+    );
     const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
     return given.length === 0 ? "" : encodeValue(given);
   }
 
-  /** Handles the batches one after the other. As separate jobs, their steps would alternate. */
-  *#handleBacklog(): Job {
-    for (let batch = this.#backlog.front(); batch !== undefined; batch = this.#backlog.front()) {
-      yield* batch;
-      this.#backlog.popFront();
+  /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
+  *#handleBatch(data: Bytes, nodeId: string, arrivedAt: number): Generator<number, unknown[]> {
+    try {
+      return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId, arrivedAt);
+    } finally {
+      this.#backlogBudget.give(data.byteLength);
     }
   }
 
-  /** Passes each message of a batch to its namespaces, and yields the cost. */
+  /** Passes each message of a batch to its namespaces, and yields the cost. Returns the answers. */
   *#dispatch(
     envelopes: readonly Envelope[],
     nodeId: string,
-    resolve: (answers: unknown[]) => void,
-    reject: (thrown: unknown) => void,
-  ): Iterable<number> {
+    arrivedAt: number,
+  ): Generator<number, unknown[]> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
     for (const [sender, namespace, encoded] of envelopes) {
@@ -264,16 +265,19 @@ export class LocalServers<Message> {
         try {
           const message = decodeValue(encoded) as Message;
           cost += local.countTargets?.(message) ?? 0;
-          answers.push(local.receive(message, nodeId));
+          const answer = local.receive(message, nodeId, arrivedAt);
+          // The answers may be awaited only in a later turn. An unhandled rejection would end the process.
+          if (answer instanceof Promise) answer.catch(() => {});
+          answers.push(answer);
         } catch (thrown) {
-          // Rejects only after the loop, so that the rest of the batch is handled. The cluster logs the error.
+          // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
           errors.push(thrown);
         }
       }
       yield cost;
     }
-    if (errors.length > 0) reject(errors[0]);
-    else resolve(answers);
+    if (errors.length > 0) throw errors[0];
+    return answers;
   }
 }
 

@@ -1055,6 +1055,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "a burst of events for many clients is handled over several turns of the event loop, in order",
   },
   {
+    harm: "a burst of Socket.IO events that exclude a large room blocks the node that receives them",
+    file: "src/socket_io/adapter.ts",
+    guard: "[...rooms, ...except]",
+    instead: "rooms",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "the clients that an event excludes also count towards the budget of a turn",
+  },
+  {
     harm: "Socket.IO events that wait for their turn fill a node's memory",
     file: "src/socket_io/local_servers.ts",
     guard: "!this.#backlogBudget.take(data.byteLength)",
@@ -1065,10 +1073,10 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "many calls of fetchSockets() block the node that answers them",
     file: "src/socket_io/adapter.ts",
-    guard: "cost: result?.length ?? 0",
-    instead: "cost: 0",
+    guard: "yield clock.now() - startedAt;",
+    instead: "",
     testFile: "test/socket_io/adapter.test.ts",
-    testName: "a server answers a burst of fetchSockets() calls over several turns of the event loop",
+    testName: "a server yields to the event loop between sockets that take long to encode for fetchSockets()",
   },
   {
     harm: "the clients of a Socket.IO server get its events twice",

@@ -7,6 +7,7 @@ import { createCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
 import type { ClusterAdapter } from "../../src/socket_io/adapter.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
+import { encodeValue } from "../../src/socket_io/values.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
 import { connectTo, heardBy, startServer, TestServers } from "./servers.ts";
@@ -134,6 +135,15 @@ describe("events for clients", () => {
       return (io.sockets.adapter as ClusterAdapter).countTargets({ type: "broadcast", packet: {}, to });
     };
     expect([countFor(), countFor("empty"), countFor("empty", socket.id)]).toEqual([1, 0, 1]);
+  });
+
+  test("the clients that an event excludes also count towards the budget of a turn", async () => {
+    await using servers = new TestServers();
+    const { io, socket } = await servers.start("a");
+    const to = { rooms: [{ name: "empty" }], except: [{ name: socket.id }], flags: {} };
+    expect((io.sockets.adapter as ClusterAdapter).countTargets({ type: "broadcast", packet: {}, to })).toBe(
+      1,
+    );
   });
 
   test("emitting a value that Socket.IO cannot encode throws at once, and later events still arrive", async () => {
@@ -324,27 +334,76 @@ describe("sockets of other servers", () => {
     expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
   });
 
-  /** Lets a node receive 5,000 calls of `fetchSockets()` at once. Counts how often it reads its socket's data. */
+  /**
+   * Lets a server with two sockets receive ten calls of `fetchSockets()` at once. Encoding a socket takes 100 ms, as
+   * it can if the client has sent a long `auth`. Counts the encoded sockets.
+   */
   async function fetchBurst(timeout: number): Promise<{ inFirstTurn: number; inAll: number }> {
-    await using servers = await three();
-    const [, b] = servers.all;
     let inAll = 0;
-    Object.defineProperty(b.socket, "data", { get: () => void inAll++ });
-    const adapter = b.io.sockets.adapter as ClusterAdapter;
+    await using servers = new TestServers();
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + inAll * 100 };
+    const { io, url } = await servers.start("a", { clock });
+    await new Promise((resolve) => io.on("connection", resolve) && connectTo(url));
+    for (const socket of io.sockets.sockets.values()) {
+      Object.defineProperty(socket, "data", { get: () => void inAll++ });
+    }
+    const adapter = io.sockets.adapter as ClusterAdapter;
     const to = { rooms: [], except: [], flags: { timeout } };
     const counted = new Promise<number>((resolve) => systemClock.timer(0, () => resolve(inAll)));
-    await Promise.all(Array.from({ length: 5_000 }, () => adapter.receive({ type: "fetch", to }, "a")));
+    await Promise.all(
+      Array.from({ length: 10 }, () => adapter.receive({ type: "fetch", to }, "b", clock.now())),
+    );
     return { inFirstTurn: await counted, inAll };
   }
 
-  test("a server answers a burst of fetchSockets() calls over several turns of the event loop", async () => {
-    const { inFirstTurn, inAll } = await fetchBurst(60_000);
-    expect(inFirstTurn).toBeLessThan(inAll / 2);
+  test("a server yields to the event loop between sockets that take long to encode for fetchSockets()", async () => {
+    expect(await fetchBurst(60_000)).toEqual({ inFirstTurn: 1, inAll: 20 });
   });
 
   test("a server skips the fetchSockets() calls that have timed out while they waited", async () => {
-    const { inAll } = await fetchBurst(Number.MIN_VALUE);
-    expect(inAll).toBeLessThan(5_000);
+    const { inAll } = await fetchBurst(500);
+    expect(inAll).toBeLessThan(10);
+  });
+
+  test("fetchSockets() yields to the event loop between sockets that take long to decode", async () => {
+    // Each reading of this clock is 25 ms later, as if every socket had a long `auth`.
+    let [isSlow, busyMs] = [false, 0];
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + (isSlow ? busyMs += 25 : busyMs) };
+    await using servers = new TestServers();
+    const a = await servers.start("a", { clock });
+    const b = await servers.add(a.cluster);
+    let hasYielded = false;
+    (b.io.sockets.adapter as ClusterAdapter).receive = () => {
+      isSlow = true;
+      systemClock.timer(0, () => void (hasYielded = true));
+      return ["x", "y"].map((id) => encodeValue({ id, rooms: [] }));
+    };
+    const found = await a.io.fetchSockets();
+    isSlow = false;
+    expect([found.length, hasYielded]).toEqual([3, true]);
+  });
+
+  /** Calls `fetchSockets()` behind events that keep the other server busy for longer than the call's timeout. */
+  async function lateFetch(): Promise<{ found: number; warnings: unknown[] }> {
+    let busyMs = 0;
+    const warnings: unknown[] = [];
+    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + busyMs };
+    await using servers = new TestServers();
+    const a = await servers.start("a", { clock, logger });
+    const b = await servers.add(a.cluster);
+    (b.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
+    b.io.on("work", (ms: number) => void (busyMs += ms));
+    for (const ms of [0, 11_000]) a.io.serverSideEmit("work", ms);
+    return { found: (await a.io.timeout(10_000).fetchSockets()).length, warnings };
+  }
+
+  test("a server skips a fetchSockets() call that has timed out while it waited behind events", async () => {
+    expect((await lateFetch()).found).toBe(1);
+  });
+
+  test("fetchSockets() logs a warning if a server has skipped the call, even before its own timer fires", async () => {
+    expect((await lateFetch()).warnings).toEqual(["answers of other Socket.IO servers are missing"]);
   });
 
   test("fetchSockets() logs a warning if a node's answer exceeds the size limit", async () => {
