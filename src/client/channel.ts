@@ -9,8 +9,8 @@ import {
 } from "../client_protocol.ts";
 import { Backoff } from "../lib/backoff.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { type Clock, sleep, type Timer } from "../lib/clock.ts";
-import { FlotillaError } from "../lib/errors.ts";
+import { sleep, type Timer } from "../lib/clock.ts";
+import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkData } from "./checks.ts";
@@ -57,11 +57,11 @@ export type Ask = (
   isOnce?: boolean,
 ) => Promise<string | Bytes>;
 
-/** Rejects in a later turn. Otherwise, a `removed` listener that subscribes again would freeze the client. */
-async function refuseName(clock: Clock): Promise<never> {
-  await sleep(clock, 1);
-  throw new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text");
-}
+const refuseName: Ask = () =>
+  Promise.reject(new FlotillaError("invalid-option", "cannot use a channel: its name is not valid text"));
+
+/** The errors with which a request can fail at once, before it is sent. */
+const LOCAL_ERRORS: ReadonlySet<ErrorCode> = new Set(["invalid-option", "too-large", "backpressure"]);
 
 /** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
@@ -90,7 +90,7 @@ export class Channel implements ClientChannel {
     // The node validates channel names, but the client must reject non-strings and lone surrogates. UTF-8
     // encoding would hide both from the node: null becomes the text "null", and a lone surrogate becomes
     // U+FFFD.
-    this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? () => refuseName(settings.clock) : ask;
+    this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
   }
@@ -195,6 +195,8 @@ export class Channel implements ClientChannel {
       this.#events.emit("subscribed", { recovered: false });
     } catch (thrown) {
       const error = thrown as FlotillaError;
+      // Waits for a later turn. Otherwise, a `removed` listener that subscribes again would freeze the client.
+      if (LOCAL_ERRORS.has(error.code)) await sleep(this.#settings.clock, 1);
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import {
   encodeGoodbye,
+  encodeHello,
   encodeMissed,
   encodePresence,
   encodePublicationHead,
@@ -69,17 +70,27 @@ describe("subscribe()", () => {
     expect(await codeOf(room.subscribe())).toBe("backpressure");
   });
 
-  test("a `removed` listener that subscribes again does not freeze the client if the channel's name is invalid", async () => {
-    const { client } = await connected();
-    const room = client.channel("cut in half: \ud83d");
-    let removals = 0;
-    const stop = room.on("removed", () => ++removals < 1_000 && room.subscribe().catch(() => {}));
-    expect(await codeOf(room.subscribe())).toBe("invalid-option");
-    await new Promise((resolve) => setTimeout(resolve, 0));
-    stop();
-    client.close();
-    expect(removals).toBeLessThan(1_000);
-  });
+  test.each([
+    ["invalid-option", "cut in half: \ud83d"],
+    ["too-large", "x".repeat(2_000)],
+  ])(
+    "a `removed` listener that subscribes again after `%s` does not freeze the client",
+    async (code, name) => {
+      const node = new FakeNode((socket) => {
+        socket.open();
+        socket.say(encodeHello("alice", "n1", 1_000));
+      });
+      const client = await node.connect();
+      const room = client.channel(name);
+      let removals = 0;
+      const stop = room.on("removed", () => ++removals < 1_000 && room.subscribe().catch(() => {}));
+      expect(await codeOf(room.subscribe())).toBe(code);
+      await new Promise((resolve) => setTimeout(resolve, 0));
+      stop();
+      client.close();
+      expect(removals).toBeLessThan(1_000);
+    },
+  );
 
   test("subscribe() waits longer than the node's 10-second timeout for authorize()", async () => {
     const clock = new SimClock();
