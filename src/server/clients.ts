@@ -139,16 +139,20 @@ export function opener(
   const open: OpenSocket = (socket) => admit(cluster, options, admission, socket, arrival);
   if (!admission.admitted || admission.expiresAt === Infinity) return open;
   const authorization = {
-    ...admission,
+    expiresAt: admission.expiresAt,
     url: arrival.url,
     headers: new Headers(arrival.headers),
     identify: arrival.isSdk ? identifyAgain : undefined,
   };
   return (socket) => {
+    // Copies the ids. By the time of a renewal, the application may have changed the identity, or its getters
+    // may throw.
+    const { connectionId, userId } = admission.identity;
     const events = open(socket);
     const client = events instanceof ClientEvents ? events.client : undefined;
     const expiry = new Expiry(events, socket, {
       ...authorization,
+      identity: { connectionId, userId },
       renewed: (identity, removed) => client?.renewed(identity, removed),
     }, cluster.serving);
     if (client !== undefined) client.expiry = expiry;

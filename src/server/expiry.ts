@@ -30,7 +30,8 @@ export const SAVED_RENEWALS_MAX = 16;
 export interface Authorization {
   /** When the client's credentials expire, in ms since the Unix epoch. */
   readonly expiresAt: number;
-  readonly identity: Identity;
+  /** The ids in the client's first identity. */
+  readonly identity: { readonly connectionId?: string | undefined; readonly userId?: string | undefined };
   /** The URL and headers of the client's handshake. */
   readonly url: string;
   readonly headers: Headers;

@@ -195,3 +195,36 @@ test("an identity whose getter throws is refused, in a handshake and in a renewa
   expect(renewing.sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
   expect((await handshake(a, broken))().sink.closedWith?.code).toBe(1_011);
 });
+
+test("a client cannot renew anonymously after the application has signed it out by changing its identity", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const session: { userId?: string; expiresAt: number } = {
+    userId: "eve",
+    expiresAt: a.clock.wallTime() + 1_000,
+  };
+  const { sink, events } = (await handshake(a, session, { expiresAt: Infinity }))();
+  delete session.userId;
+  await sim.clock.advance(600);
+  events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
+});
+
+test("a client can renew its credentials even if a getter of its old identity has begun to throw", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const sessions = new Map([["old", { name: "eve" }]]);
+  const old = {
+    get userId(): string {
+      return (sessions.get("old") as { name: string }).name;
+    },
+    expiresAt: a.clock.wallTime() + 1_000,
+  };
+  const { sink, events } = (await handshake(a, old, { userId: "eve" }))();
+  sessions.clear();
+  await sim.clock.advance(600);
+  events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(sink.closedWith).toBeUndefined();
+});

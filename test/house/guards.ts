@@ -444,6 +444,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a renewal that began before remove() grants all its channels except the removed ones",
   },
   {
+    harm: "a client stays connected as a user whom the application has signed out",
+    file: "src/server/clients.ts",
+    guard: "identity: { connectionId, userId },",
+    instead: "identity: admission.identity,",
+    testFile: "test/channel/revocation.test.ts",
+    testName:
+      "a client cannot renew anonymously after the application has signed it out by changing its identity",
+  },
+  {
     harm: "a client keeps its connectionId after its credentials have expired",
     file: "src/server/expiry.ts",
     guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
