@@ -215,7 +215,8 @@ function admit(
   const endpoint = new URL(url).pathname;
   const requestUrl = isSdk ? undefined : urlToRepeat(url);
   const { connectionId, ownId, identity } = admission;
-  const { userId = null, tags = NO_TAGS } = identity;
+  // A getter may throw. If that happened after the registration, nothing would unregister the connection.
+  const { userId = null, tags = NO_TAGS, channels } = identity;
   const { recentCloses } = cluster.serving.channels;
   const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
   if (close !== undefined) {
@@ -245,7 +246,7 @@ function admit(
     ownId,
     tags,
   }, client);
-  if (names.length > 0 || identity.channels !== undefined) client.enter(names);
+  if (names.length > 0 || channels !== undefined) client.enter(names);
   return new ClientEvents(client);
 }
 

@@ -228,3 +228,20 @@ test("a client can renew its credentials even if a getter of its old identity ha
   await sim.clock.advance(600);
   expect(sink.closedWith).toBeUndefined();
 });
+
+test("a connection is not registered if a getter of its identity throws when the socket opens", async () => {
+  await using it = await world();
+  const { a } = it;
+  let isUpgraded = false;
+  const open = await handshake(a, {
+    userId: "eve",
+    get channels(): Record<string, never> {
+      // On Deno, a getter that reads the headers of the request throws after the upgrade.
+      if (isUpgraded) throw new TypeError("Request closed");
+      return {};
+    },
+  });
+  isUpgraded = true;
+  expect(open).toThrow("Request closed");
+  expect(await it.sim.settle(a.cluster.user("eve").connections())).toEqual([]);
+});
