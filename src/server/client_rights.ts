@@ -161,13 +161,15 @@ export class ClientRights {
       throw refuse("the server has no option authorize, which decides who may use channels");
     }
     const authorize = this.#authorize;
-    const identity = withConnectionId(this.#identity, this.#connectionId);
     let answer: unknown;
     try {
+      // Copying the identity and the answer runs their getters, which may throw.
+      const identity = withConnectionId(this.#identity, this.#connectionId);
       answer = await withDeadline(
         this.#serving.clock,
         () => authorize({ identity, kind: "channel", name, action }),
       );
+      if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {
       throw this.#failure(action, name, thrown);
     }

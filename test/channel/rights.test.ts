@@ -112,6 +112,21 @@ describe("a client", () => {
     }
   });
 
+  test.each(["the identity", "the answer of authorize"])(
+    "a client gets `handler-failed`, and not the application's error, if a getter of %s throws",
+    async (where) => {
+      const broken = {
+        get info(): never {
+          throw new Error("a secret");
+        },
+      };
+      await using it =
+        await (where === "the identity" ? world(() => true, broken as Identity) : world(() => broken));
+      expect(await it.sim.settle(codeOf(it.channels.subscribe("news")))).toBe("handler-failed");
+      expect(it.errors).toEqual(["refused a client: authorize failed"]);
+    },
+  );
+
   test("a client that unsubscribes while authorize is pending is not subscribed afterwards", async () => {
     const answer = Promise.withResolvers<boolean>();
     await using it = await world(() => answer.promise);
