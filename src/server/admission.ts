@@ -126,9 +126,14 @@ export async function identify(
     // The getters of the identity are code of the application too, and may throw.
     return admissionOf(identity, wished, serving);
   } catch (thrown) {
-    serving.logger.error("refused a client: authenticate failed", describeThrown(thrown));
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
+    return failedAdmission(thrown, serving);
   }
+}
+
+/** Logs that `authenticate` or a getter of the identity has failed, and refuses the client. */
+export function failedAdmission(thrown: unknown, { logger }: Serving): Admission {
+  logger.error("refused a client: authenticate failed", describeThrown(thrown));
+  return refused("handler-failed", CLOSE.internal, "authentication failed");
 }
 
 const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt"];

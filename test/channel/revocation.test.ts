@@ -1,6 +1,6 @@
 /** Tests how a client loses its rights while `authenticate` or a handshake is still in progress. */
 import { describe, expect, test } from "bun:test";
-import { flotillaRoutes, type Identity } from "../../mod.ts";
+import { acceptor, flotillaRoutes, type Identity } from "../../mod.ts";
 import { encodeRenewal, encodeRequest, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
@@ -244,4 +244,20 @@ test("a connection is not registered if a getter of its identity throws when the
   isUpgraded = true;
   expect(open).toThrow("Request closed");
   expect(await it.sim.settle(a.cluster.user("eve").connections())).toEqual([]);
+});
+
+test("acceptor() closes the socket with 1011 if a getter of the identity throws", async () => {
+  await using it = await world();
+  const codes: number[] = [];
+  const webSocket = Object.assign(new EventTarget(), {
+    readyState: 1,
+    send() {},
+    close: (code: number) => void codes.push(code),
+  });
+  acceptor(it.a.cluster)(webSocket as never, { headers: {} }, {
+    get connectionId(): string {
+      throw new Error("the token has no subject");
+    },
+  });
+  expect(codes).toEqual([1_011]);
 });
