@@ -83,13 +83,15 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#sharedListing(name) : [];
-    const count = presence?.count() ?? listed.length;
+    const countNow = (): number => presence?.count() ?? listed.length;
+    const count = countNow();
     if (this.#waitingMembers >= WAITING_MEMBERS_MAX) {
       const why = "too many calls of members() are waiting";
       throw new FlotillaError("backpressure", `cannot list the members of channel ${shown(name)}: ${why}`);
     }
     this.#waitingMembers += count;
-    await this.#copies.spend(count);
+    // Counts again, because the channel may have grown during the wait.
+    await this.#copies.call(() => ({ result: undefined, cost: countNow() }));
     this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();

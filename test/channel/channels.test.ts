@@ -1087,6 +1087,24 @@ describe("members", () => {
     },
   );
 
+  test("calls of members() are spread over turns even if the channel grows while they wait", async () => {
+    const clock = new SimClock();
+    let count = 10_000;
+    let copied = 0;
+    const presence = { count: () => count, members: () => (copied++, []) };
+    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
+    await lists.ofChannel("room"); // uses up the budget of this turn
+    count = 1;
+    const calls = Array.from({ length: 10 }, () => lists.ofChannel("room"));
+    await Promise.resolve(); // lets the calls enter the queue
+    count = 10_000;
+    const inNextTurn = calls[0]?.then(() => copied);
+    await clock.advance(20);
+    expect(await inNextTurn).toBeLessThan(5);
+    expect(await Promise.all(calls)).toHaveLength(10);
+  });
+
   test("members() rejects with `backpressure` while lists with three million members are waiting", async () => {
     const clock = new SimClock();
     const presence = { count: () => 1_000_000, members: () => [] };

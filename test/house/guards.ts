@@ -690,8 +690,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "the death of a node blocks the others, if a `leave` listener calls members()",
     file: "src/channel/member_lists.ts",
-    guard: "await this.#copies.spend(count);",
-    instead: "",
+    guard: "cost: countNow()",
+    instead: "cost: 0",
     testFile: "test/channel/channels.test.ts",
     testName: "a burst of members() calls in room:1 is answered over several turns",
   },
