@@ -407,6 +407,9 @@ export interface Cluster {
    * Resolves with a page of the cluster's connections and their details. To get the next page, pass `next`
    * as the option `after`. Rejects with `invalid-option`, `timeout` or `not-running`.
    *
+   * With a filter, each node may have to examine all its connections. In a burst of calls, the later ones wait, so
+   * that the nodes stay responsive, and may time out.
+   *
    * @example
    * ```ts
    * const { connections, next } = await cluster.listConnections({ limit: 100, tags: { role: "admin" } });

@@ -1,6 +1,7 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
 import { FRAME_BYTES_MAX } from "../replica/options.ts";
@@ -18,6 +19,11 @@ interface Listing {
 }
 
 const NO_CONNECTIONS: Listing = { connections: [], isEnd: true };
+/**
+ * How many connections the node examines before it yields to the event loop. If a `leave` listener lists
+ * connections, the death of a node causes thousands of queries at once.
+ */
+const TURN_CONNECTIONS = 50_000;
 
 /**
  * Lists the connections of all nodes with their details, page by page. Only the owner of a connection knows
@@ -32,6 +38,8 @@ export class ConnectionList {
   readonly #sessions: () => Iterable<Session>;
   readonly #options: Pick<DirectoryOptions, "askTimeoutMs">;
   readonly #requests: Requests<Listing>;
+  readonly #clock: Clock;
+  readonly #scans: PacedJobs;
 
   /** `sessions` returns the sessions with all peers. */
   constructor(
@@ -46,6 +54,8 @@ export class ConnectionList {
     this.#sessions = sessions;
     this.#options = options;
     this.#requests = new Requests(clock, QUESTIONS_MAX);
+    this.#clock = clock;
+    this.#scans = new PacedJobs(clock, TURN_CONNECTIONS);
   }
 
   /** See `Directory.list`. */
@@ -84,9 +94,11 @@ export class ConnectionList {
   apply(session: Session, frame: DirectoryFrame): boolean {
     if (frame.kind === "listing") this.#requests.answered(session, frame.question, frame);
     else if (frame.kind === "list") {
-      const listing = this.#ownConnections(frame, FRAME_BYTES_MAX);
-      const answer = encodeFrame({ kind: "listing", question: frame.question, ...listing });
-      session.send(CONTROL, DIRECTORY_PORT, answer);
+      // A query that has waited too long needs no answer, because the peer has timed out as well.
+      this.#ownConnectionsInTurn(frame, FRAME_BYTES_MAX).then((listing) => {
+        const answer = encodeFrame({ kind: "listing", question: frame.question, ...listing });
+        session.send(CONTROL, DIRECTORY_PORT, answer);
+      }).catch(() => {});
     } else return false;
     return true;
   }
@@ -104,7 +116,7 @@ export class ConnectionList {
    * goes down, the listing is empty.
    */
   async #ask(session: Session | undefined, query: ListQuery): Promise<Listing> {
-    if (session === undefined) return this.#ownConnections(query, Infinity);
+    if (session === undefined) return await this.#ownConnectionsInTurn(query, Infinity);
     const action = `list the connections of node ${shown(session.nodeId)}`;
     const send = (question: number): void => {
       session.send(CONTROL, DIRECTORY_PORT, encodeFrame({ kind: "list", question, ...query }));
@@ -117,22 +129,39 @@ export class ConnectionList {
     }
   }
 
+  /** Calls `#ownConnections()` in a turn that has budget left. Rejects with `timeout` after `askTimeoutMs`. */
+  #ownConnectionsInTurn(query: ListQuery, charsMax: number): Promise<Listing> {
+    const deadline = this.#clock.now() + this.#options.askTimeoutMs;
+    return this.#scans.call(() => {
+      if (this.#clock.now() > deadline) {
+        throw new FlotillaError("timeout", "cannot list connections: too many calls are waiting");
+      }
+      const { examined, ...result } = this.#ownConnections(query, charsMax);
+      return { result, cost: examined };
+    });
+  }
+
   /**
    * Lists this node's own connections. Stops early once the listed ids and details total `charsMax`
    * characters.
    */
-  #ownConnections({ after, limit, prefix, tags }: ListQuery, charsMax: number): Listing {
+  #ownConnections(
+    { after, limit, prefix, tags }: ListQuery,
+    charsMax: number,
+  ): Listing & { readonly examined: number } {
     const connections: ListedConnection[] = [];
     let chars = 0;
+    let examined = 0;
     for (const handle of this.#own.handles()) {
+      examined++;
       if (handle <= after) continue;
       const { connectionId: id, details } = this.#own.byHandle(handle) as LocalConnection;
       if (!id.startsWith(prefix) || !tags.every(([name, value]) => details.tags[name] === value)) continue;
-      if (connections.length === limit || chars >= charsMax) return { connections, isEnd: false };
+      if (connections.length === limit || chars >= charsMax) return { connections, isEnd: false, examined };
       connections.push({ id, handle, details });
       chars += id.length + charsOf(details);
     }
-    return { connections, isEnd: true };
+    return { connections, isEnd: true, examined };
   }
 }
 

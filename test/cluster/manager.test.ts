@@ -386,6 +386,29 @@ describe("a node of the cluster", () => {
     await sim.stop();
   });
 
+  test.each(["a", "b"])(
+    "a burst of listConnections() calls for node %s is answered over several turns",
+    async (nodeId) => {
+      const sim = new SimCluster(1);
+      const [a, b] = [await sim.node("a"), await sim.node("b")];
+      await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready, 10_000);
+      const owner = nodeId === "a" ? a : b;
+      for (let index = 0; index < 1_000; index++) owner.connect(`${index}`);
+      let answered = 0;
+      const calls = Array.from({ length: 200 }, async () => {
+        const { connections } = await a.cluster.listConnections({ limit: 1, prefix: "999", nodeId });
+        answered++;
+        return connections.length;
+      });
+      const inFirstTurn = calls[0]?.then(() =>
+        new Promise((resolve) => sim.clock.timer(0, () => resolve(answered)))
+      );
+      expect(await sim.settle(Promise.all(calls))).toEqual(calls.map(() => 1));
+      expect(await sim.settle(Promise.resolve(inFirstTurn))).toBeLessThan(200);
+      await sim.stop();
+    },
+  );
+
   test("listConnections() rejects with `not-running` if the node shuts down before a peer answers", async () => {
     const sim = new SimCluster(1);
     (await sim.node("a")).connect("bob");

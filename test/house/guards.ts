@@ -696,6 +696,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a burst of members() calls in room:1 is answered over several turns",
   },
   {
+    harm: "the death of a node blocks the others, if a `leave` listener calls listConnections()",
+    file: "src/directory/connection_list.ts",
+    guard: "cost: examined",
+    instead: "cost: 0",
+    testFile: "test/cluster/manager.test.ts",
+    testName: "a burst of listConnections() calls for node a is answered over several turns",
+  },
+  {
     harm: "a client blocks a node whose authorize calls remove()",
     file: "src/server/client_rights.ts",
     guard: "++calls > CALLS_MAX",
