@@ -33,6 +33,14 @@ interface Wanted {
   backoff?: Backoff;
 }
 
+/** A `join` or `leave` event. */
+interface Change {
+  readonly person: string;
+  /** Null for `leave`. */
+  readonly member: Member | null;
+  next?: Change;
+}
+
 interface Events {
   readonly message: { readonly data: string | Bytes; readonly info: MessageInfo };
   readonly join: Member;
@@ -84,6 +92,11 @@ export class Channel implements ClientChannel {
   #lastNumber = 0;
   /** The timer that retries the subscription after a server failure. */
   #pause: Timer | undefined;
+  /**
+   * The end of a linked list of presence events. Only pending calls of `members()` keep earlier events in memory.
+   * They share the list, because a `leave` listener may make thousands of calls when a node dies.
+   */
+  #lastChange: Pick<Change, "next"> = {};
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
@@ -126,30 +139,22 @@ export class Channel implements ClientChannel {
   }
 
   async members(options?: RequestOptions): Promise<Member[]> {
-    // Records the joins and leaves that happen while the request is in flight, to apply them to the returned
-    // list. `changes` holds the latest event per user or anonymous connection: the member for `join`, null
-    // for `leave`.
-    const changes = new Map<string, Member | null>();
-    const stops = [
-      this.#events.on("join", (member) => changes.set(personOf(member), member)),
-      this.#events.on("leave", (member) => changes.set(personOf(member), null)),
-    ];
+    // The joins and leaves that happen while the request is in flight are applied to the returned list.
+    let start = this.#lastChange;
     // If the client reconnects before the reply, it requests the member list again. The new list already reflects
-    // the joins and leaves in `changes`, so they are discarded.
-    const stopClearing = this.#events.on("connected", () => changes.clear());
-    try {
-      const listed: Member[] = JSON.parse(
-        await this.#ask(TOPIC.members, this.name, options).finally(stopClearing) as string,
-      );
-      // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
-      // Otherwise, the application could get a `join` event, and then an older list without that member.
-      await sleep(this.#settings.clock, 0);
-      const stayed = listed.filter((member) => changes.get(personOf(member)) !== null);
-      for (const member of stayed) changes.delete(personOf(member));
-      return [...stayed, ...changes.values()].filter((member) => member !== null);
-    } finally {
-      for (const stop of stops) stop();
-    }
+    // the earlier joins and leaves, so they are skipped.
+    const stopSkipping = this.#events.on("connected", () => start = this.#lastChange);
+    const listed: Member[] = JSON.parse(
+      await this.#ask(TOPIC.members, this.name, options).finally(stopSkipping) as string,
+    );
+    // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
+    // Otherwise, the application could get a `join` event, and then an older list without that member.
+    await sleep(this.#settings.clock, 0);
+    const changes = new Map<string, Member | null>();
+    for (let each = start.next; each !== undefined; each = each.next) changes.set(each.person, each.member);
+    const stayed = listed.filter((member) => changes.get(personOf(member)) !== null);
+    for (const member of stayed) changes.delete(personOf(member));
+    return [...stayed, ...changes.values()].filter((member) => member !== null);
   }
 
   on(event: keyof Events, listener: (...args: never[]) => void): Unsubscribe {
@@ -232,8 +237,14 @@ export class Channel implements ClientChannel {
   received(frame: ChannelFrame): void {
     if (frame.kind === "publication") {
       this.#events.emit("message", frame);
-    } else if (frame.kind === "presence") this.#events.emit(frame.event, frame.member);
-    else {
+    } else if (frame.kind === "presence") {
+      const change: Change = {
+        person: personOf(frame.member),
+        member: frame.event === "join" ? frame.member : null,
+      };
+      this.#lastChange = this.#lastChange.next = change;
+      this.#events.emit(frame.event, frame.member);
+    } else {
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));

@@ -321,6 +321,27 @@ test.each([1, 2, 3, 4])(
   },
 );
 
+test("pending calls of members() do not each process every presence event", async () => {
+  const { client, socket } = await connected();
+  const room = client.channel("room");
+  let leaves = 0;
+  let reads = 0;
+  room.on("leave", (member) => {
+    const { userId } = member;
+    Object.defineProperty(member, "userId", { get: () => (reads++, userId) });
+    room.members().catch(() => {});
+    leaves++;
+  });
+  // Such a burst occurs when a node dies.
+  for (let index = 0; index < 100; index++) {
+    const member = { connectionId: `${index}`, userId: `${index}`, info: null, nodeId: "a", joinedAt: 0 };
+    socket.say(encodePresence("room", "leave", member));
+  }
+  await until("all events", () => leaves === 100);
+  client.close();
+  expect(reads).toBeLessThan(1_000);
+});
+
 test("members() waits as long as timeoutMs for a list that arrives slowly", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
