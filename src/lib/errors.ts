@@ -103,9 +103,14 @@ export function reasonOf(thrown: unknown): string {
 /** Returns the log fields for an error in the application's code: its message, and where it was thrown. */
 export function describeThrown(thrown: unknown): { readonly reason: string; readonly stack?: string } {
   const reason = reasonOf(thrown);
-  if (!(thrown instanceof Error) || typeof thrown.stack !== "string") return { reason };
-  const { stack, cause } = thrown;
-  return { reason, stack: cause instanceof Error ? `${stack}\ncaused by ${cause.stack}` : stack };
+  try {
+    if (!(thrown instanceof Error) || typeof thrown.stack !== "string") return { reason };
+    const { stack, cause } = thrown;
+    return { reason, stack: cause instanceof Error ? `${stack}\ncaused by ${cause.stack}` : stack };
+  } catch {
+    // A getter of the error has thrown.
+    return { reason };
+  }
 }
 
 /**

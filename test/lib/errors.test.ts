@@ -33,3 +33,12 @@ test("line breaks in an error's cause cannot forge lines in the default logger's
     .toBe(true);
   expect(lines[0]).toMatch(/errors\.test\.ts[^]*\n {2}caused by Error: the cause\?\n {2}flotilla: forged\n/);
 });
+
+test("describeThrown() does not throw if a getter of the error throws", () => {
+  const thrown = Object.defineProperty(new Error("no access"), "cause", {
+    get() {
+      throw new Error("no cause");
+    },
+  });
+  expect(describeThrown(thrown)).toEqual({ reason: "no access" });
+});
