@@ -1,6 +1,6 @@
 import { encodeMessage, replyOf, TOPIC } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Timer } from "../lib/clock.ts";
+import { sleep, type Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
@@ -164,7 +164,7 @@ export class Client implements FlotillaClient {
 
   reconnect(): void {
     if (this.#ended) return;
-    if (this.#connection === undefined) return void this.#try();
+    if (this.#connection === undefined) return void this.#try(true);
     this.#isReplacing = true;
     this.#connection.drop("the application has called reconnect()");
   }
@@ -375,8 +375,11 @@ export class Client implements FlotillaClient {
     });
   }
 
-  /** Tries to reconnect immediately. Skips any remaining backoff delay and aborts any attempt in progress. */
-  async #try(): Promise<void> {
+  /**
+   * Tries to reconnect immediately. Skips any remaining backoff delay and aborts any attempt in progress. `isManual`
+   * is true if the application has called `reconnect()`.
+   */
+  async #try(isManual = false): Promise<void> {
     this.#stopTrying();
     const attempt = this.#attempt = new AbortController();
     const isLatest = (): boolean => this.#attempt === attempt;
@@ -390,6 +393,9 @@ export class Client implements FlotillaClient {
       this.#events.emit("reconnect", { connectionId, nodeId });
       this.#start(connection);
     } catch (thrown) {
+      // An attempt can fail within one turn, for example if `query` throws. Without this wait, a `reconnecting`
+      // listener that calls `reconnect()` would freeze the client.
+      if (isManual && isLatest()) await sleep(this.#settings.clock, 0);
       if (!isLatest()) return;
       this.#attempt = undefined;
       const code = thrown instanceof FlotillaError ? thrown.code : "node-lost";

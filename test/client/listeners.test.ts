@@ -53,3 +53,21 @@ test("subscribe() on a closed client does not emit `removed`, so a listener that
   await clock.advance(1);
   expect(removals).toBe(0);
 });
+
+test("calling reconnect() in a `reconnecting` listener does not freeze the client if `query` throws", async () => {
+  const own = new FakeNode();
+  let queries = 0;
+  const query = (): Record<string, string> => {
+    if (++queries > 1) throw new Error("signed out");
+    return {};
+  };
+  const client = await own.connect({ reconnect: true, query });
+  const tried = new Promise<number>((resolve) => {
+    client.on("disconnect", () => setTimeout(() => resolve(queries), 0));
+  });
+  client.on("reconnecting", () => queries < 1_000 && client.reconnect());
+  own.sockets[0]?.lose(1006);
+  const inOneTurn = await tried;
+  client.close();
+  expect(inOneTurn).toBeLessThan(1_000);
+});
