@@ -461,14 +461,16 @@ class Client implements ConnectionSink {
   // --- Channels ---
 
   get #channels(): ClientChannels {
-    const { serving } = this.#cluster;
-    const { authorize } = this.#options;
-    return this.#ownChannels ??= new ClientChannels(
-      serving,
-      authorize,
+    return this.#ownChannels ??= this.#channelsFor(this.#identity);
+  }
+
+  #channelsFor(identity: Identity): ClientChannels {
+    return new ClientChannels(
+      this.#cluster.serving,
+      this.#options.authorize,
       this.#connectionId,
       this,
-      this.#identity,
+      identity,
     );
   }
 
@@ -484,9 +486,11 @@ class Client implements ConnectionSink {
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */
   renewed(identity: Identity, removed: Iterable<string>): void {
-    const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
+    // Does not read the old identity, whose getters may throw by now. It listed no channels if there is no
+    // `#ownChannels`.
+    if (identity.channels !== undefined) this.#ownChannels ??= this.#channelsFor({});
     this.#identity = identity;
-    void channels?.renewed(identity, removed);
+    void this.#ownChannels?.renewed(identity, removed);
   }
 
   ended(code: number): void {

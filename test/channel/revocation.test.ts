@@ -261,3 +261,21 @@ test("acceptor() closes the socket with 1011 if a getter of the identity throws"
   });
   expect(codes).toEqual([1_011]);
 });
+
+test("a renewal grants its channels even if the `channels` getter of the old identity has begun to throw", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const sessions = new Map([["old", {} as Identity]]);
+  const old = {
+    get channels() {
+      return (sessions.get("old") as Identity).channels;
+    },
+    expiresAt: a.clock.wallTime() + 1_000,
+  };
+  const { events } = (await handshake(a, old as Identity, { channels: { news: {} } }))();
+  sessions.clear();
+  await sim.clock.advance(600);
+  events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
+});
