@@ -19,8 +19,8 @@ const TURN_CHARACTERS = 1_000_000;
  */
 const TURN_MEMBERS = 10_000;
 /**
- * The maximum number of members in all lists that wait to be copied. Copying them takes about five seconds. With a
- * longer queue, an `authorize` that calls `members()` would always time out.
+ * The maximum number of members in all lists that wait to be copied. Copying them takes about five seconds if their
+ * `info` is small. With a longer queue, an `authorize` that calls `members()` would always time out.
  */
 const WAITING_MEMBERS_MAX = 3_000_000;
 /** Sending one presence event counts as encoding this many characters. */
@@ -55,6 +55,8 @@ export class MemberLists {
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
   /** The tail of each channel's queue of member lists to encode as JSON. */
   readonly #lastTexts = new Map<string, Promise<string>>();
+  /** The tail of each channel's queue of member lists to copy for the application. */
+  readonly #lastCopies = new Map<string, Promise<void>>();
   #waitingMembers = 0;
 
   constructor(
@@ -91,7 +93,8 @@ export class MemberLists {
     }
     this.#waitingMembers += count;
     // Counts again, because the channel may have grown during the wait.
-    await this.#copies.call(() => ({ result: undefined, cost: countNow() }));
+    const enqueue = (): Promise<void> => this.#copies.call(() => ({ result: undefined, cost: countNow() }));
+    await afterLast(this.#lastCopies, name, enqueue);
     this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();
@@ -117,15 +120,7 @@ export class MemberLists {
         const text = JSON.stringify(presence?.members() ?? listed);
         return { result: text, cost: text.length + events * EVENT_CHARACTERS };
       });
-    // All channels share one encoding queue. Each channel has at most one member list in that queue, so many
-    // requests for one channel cannot starve the other channels.
-    const text = this.#lastTexts.get(name)?.then(enqueue, enqueue) ?? enqueue();
-    this.#lastTexts.set(name, text);
-    try {
-      return await text;
-    } finally {
-      if (this.#lastTexts.get(name) === text) this.#lastTexts.delete(name);
-    }
+    return await afterLast(this.#lastTexts, name, enqueue);
   }
 
   /**
@@ -184,5 +179,23 @@ export class MemberLists {
       last = number;
     }
     return { members, next: null };
+  }
+}
+
+/**
+ * Calls `enqueue` once the previous call for the channel `name` has finished. All channels share one queue. Each
+ * channel has at most one member list in that queue, so many calls for one channel cannot starve the other channels.
+ */
+async function afterLast<Result>(
+  tails: Map<string, Promise<Result>>,
+  name: string,
+  enqueue: () => Promise<Result>,
+): Promise<Result> {
+  const tail = tails.get(name)?.then(enqueue, enqueue) ?? enqueue();
+  tails.set(name, tail);
+  try {
+    return await tail;
+  } finally {
+    if (tails.get(name) === tail) tails.delete(name);
   }
 }

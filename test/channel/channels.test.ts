@@ -1105,6 +1105,19 @@ describe("members", () => {
     expect(await Promise.all(calls)).toHaveLength(10);
   });
 
+  test("members() of a quiet channel does not wait for a burst of calls in another channel", async () => {
+    const clock = new SimClock();
+    let copied = 0;
+    const presence = { count: () => 10_000, members: () => (copied++, []) };
+    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
+    const burst = Array.from({ length: 100 }, () => lists.ofChannel("busy"));
+    const copiedBefore = lists.ofChannel("quiet").then(() => copied);
+    await clock.advance(200);
+    expect(await copiedBefore).toBeLessThan(5);
+    expect(await Promise.all(burst)).toHaveLength(100);
+  });
+
   test("members() rejects with `backpressure` while lists with three million members are waiting", async () => {
     const clock = new SimClock();
     const presence = { count: () => 1_000_000, members: () => [] };
