@@ -11,10 +11,10 @@ const OWN_RIGHTS = 64;
 /** The memory that a cached right takes if its channel has a long name, in bytes. */
 export const RIGHT_BYTES = 750;
 /**
- * How often one check may call `authorize`. If `authorize` itself calls `remove()`, it may make each of its answers
- * stale. The check would then block the event loop until its deadline.
+ * A check fails once `remove()` has made this many of its answers stale. If `authorize` itself calls `remove()`, it
+ * may make each of its answers stale. The check would then block the event loop until its deadline.
  */
-const CALLS_MAX = 10;
+const STALE_ANSWERS_MAX = 10;
 
 type Action = ChannelAccess["action"];
 
@@ -110,15 +110,11 @@ export class ClientRights {
       onRefused?.(error);
       throw error;
     };
-    for (let calls = 0;;) {
+    for (let staleAnswers = 0;;) {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
       const revocations = this.#revocations;
       const renewals = this.#renewals;
-      if (!this.#rights.has(key) && ++calls > CALLS_MAX) {
-        const cause = new Error(`remove() or new credentials have made ${CALLS_MAX} answers stale`);
-        refuse(this.#failure(action, channel, cause));
-      }
       const right = this.#rights.get(key) ?? this.#ask(action, channel);
       this.#rights.set(key, right);
       this.#trim();
@@ -133,6 +129,12 @@ export class ClientRights {
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) refuse(thrown);
+      }
+      // Also counts answers that another check has asked for. Otherwise, concurrent checks would fail one by one.
+      const wasRemoved = this.#renewals === renewals && this.#rights.get(key) !== right;
+      if (wasRemoved && ++staleAnswers >= STALE_ANSWERS_MAX) {
+        const cause = new Error(`remove() has made ${STALE_ANSWERS_MAX} answers stale`);
+        refuse(this.#failure(action, channel, cause));
       }
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
       // a deadline, this loop would never end.

@@ -79,7 +79,7 @@ describe("a client", () => {
     expect(code).toBe("handler-failed");
   });
 
-  test("a client that subscribes twice at once cannot block a node whose authorize removes it from its other room", async () => {
+  test("a client that subscribes many times at once cannot block a node whose authorize removes it from its other room", async () => {
     const sim = new SimCluster(3);
     const { cluster } = await sim.node("a");
     let calls = 0;
@@ -89,7 +89,7 @@ describe("a client", () => {
       return true;
     }
     const client = openClient(cluster, "ann", { isSdk: true, handlers: { authorize } });
-    for (const [number, channel] of ["x", "y"].entries()) {
+    for (const [number, channel] of [..."xy".repeat(20)].entries()) {
       client.message(encodeRequest({ ...request(TOPIC.subscribe, JSON.stringify({ channel })), number }));
     }
     await sim.clock.advance(1);

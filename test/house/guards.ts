@@ -706,11 +706,11 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client blocks a node whose authorize calls remove()",
     file: "src/server/client_rights.ts",
-    guard: "++calls > CALLS_MAX",
+    guard: "++staleAnswers >= STALE_ANSWERS_MAX",
     instead: "false",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that subscribes twice at once cannot block a node whose authorize removes it from its other room",
+      "a client that subscribes many times at once cannot block a node whose authorize removes it from its other room",
   },
   {
     harm: "many connections fill a node's memory with cached rights",
