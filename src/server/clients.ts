@@ -139,16 +139,20 @@ export function opener(
   const open: OpenSocket = (socket) => admit(cluster, options, admission, socket, arrival);
   if (!admission.admitted || admission.expiresAt === Infinity) return open;
   const authorization = {
-    ...admission,
+    expiresAt: admission.expiresAt,
     url: arrival.url,
     headers: new Headers(arrival.headers),
     identify: arrival.isSdk ? identifyAgain : undefined,
   };
   return (socket) => {
+    // Copies the ids. By the time of a renewal, the application may have changed the identity, or its getters
+    // may throw.
+    const { connectionId, userId } = admission.identity;
     const events = open(socket);
     const client = events instanceof ClientEvents ? events.client : undefined;
     const expiry = new Expiry(events, socket, {
       ...authorization,
+      identity: { connectionId, userId },
       renewed: (identity, removed) => client?.renewed(identity, removed),
     }, cluster.serving);
     if (client !== undefined) client.expiry = expiry;
@@ -211,7 +215,8 @@ function admit(
   const endpoint = new URL(url).pathname;
   const requestUrl = isSdk ? undefined : urlToRepeat(url);
   const { connectionId, ownId, identity } = admission;
-  const { userId = null, tags = NO_TAGS } = identity;
+  // A getter may throw. If that happened after the registration, nothing would unregister the connection.
+  const { userId = null, tags = NO_TAGS, channels } = identity;
   const { recentCloses } = cluster.serving.channels;
   const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
   if (close !== undefined) {
@@ -241,7 +246,7 @@ function admit(
     ownId,
     tags,
   }, client);
-  if (names.length > 0 || identity.channels !== undefined) client.enter(names);
+  if (names.length > 0 || channels !== undefined) client.enter(names);
   return new ClientEvents(client);
 }
 
@@ -456,14 +461,16 @@ class Client implements ConnectionSink {
   // --- Channels ---
 
   get #channels(): ClientChannels {
-    const { serving } = this.#cluster;
-    const { authorize } = this.#options;
-    return this.#ownChannels ??= new ClientChannels(
-      serving,
-      authorize,
+    return this.#ownChannels ??= this.#channelsFor(this.#identity);
+  }
+
+  #channelsFor(identity: Identity): ClientChannels {
+    return new ClientChannels(
+      this.#cluster.serving,
+      this.#options.authorize,
       this.#connectionId,
       this,
-      this.#identity,
+      identity,
     );
   }
 
@@ -479,9 +486,11 @@ class Client implements ConnectionSink {
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */
   renewed(identity: Identity, removed: Iterable<string>): void {
-    const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
+    // Does not read the old identity, whose getters may throw by now. It listed no channels if there is no
+    // `#ownChannels`.
+    if (identity.channels !== undefined) this.#ownChannels ??= this.#channelsFor({});
     this.#identity = identity;
-    void channels?.renewed(identity, removed);
+    void this.#ownChannels?.renewed(identity, removed);
   }
 
   ended(code: number): void {

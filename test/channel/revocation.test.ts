@@ -1,6 +1,6 @@
 /** Tests how a client loses its rights while `authenticate` or a handshake is still in progress. */
 import { describe, expect, test } from "bun:test";
-import { flotillaRoutes, type Identity } from "../../mod.ts";
+import { acceptor, flotillaRoutes, type Identity } from "../../mod.ts";
 import { encodeRenewal, encodeRequest, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
@@ -194,4 +194,88 @@ test("an identity whose getter throws is refused, in a handshake and in a renewa
   await sim.clock.advance(600);
   expect(renewing.sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
   expect((await handshake(a, broken))().sink.closedWith?.code).toBe(1_011);
+});
+
+test("a client cannot renew anonymously after the application has signed it out by changing its identity", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const session: { userId?: string; expiresAt: number } = {
+    userId: "eve",
+    expiresAt: a.clock.wallTime() + 1_000,
+  };
+  const { sink, events } = (await handshake(a, session, { expiresAt: Infinity }))();
+  delete session.userId;
+  await sim.clock.advance(600);
+  events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
+});
+
+test("a client can renew its credentials even if a getter of its old identity has begun to throw", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const sessions = new Map([["old", { name: "eve" }]]);
+  const old = {
+    get userId(): string {
+      return (sessions.get("old") as { name: string }).name;
+    },
+    expiresAt: a.clock.wallTime() + 1_000,
+  };
+  const { sink, events } = (await handshake(a, old, { userId: "eve" }))();
+  sessions.clear();
+  await sim.clock.advance(600);
+  events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(sink.closedWith).toBeUndefined();
+});
+
+test("a connection is not registered if a getter of its identity throws when the socket opens", async () => {
+  await using it = await world();
+  const { a } = it;
+  let isUpgraded = false;
+  const open = await handshake(a, {
+    userId: "eve",
+    get channels(): Record<string, never> {
+      // On Deno, a getter that reads the headers of the request throws after the upgrade.
+      if (isUpgraded) throw new TypeError("Request closed");
+      return {};
+    },
+  });
+  isUpgraded = true;
+  expect(open).toThrow("Request closed");
+  expect(await it.sim.settle(a.cluster.user("eve").connections())).toEqual([]);
+});
+
+test("acceptor() closes the socket with 1011 if a getter of the identity throws", async () => {
+  await using it = await world();
+  const codes: number[] = [];
+  const webSocket = Object.assign(new EventTarget(), {
+    readyState: 1,
+    send() {},
+    close: (code: number) => void codes.push(code),
+  });
+  acceptor(it.a.cluster)(webSocket as never, { headers: {} }, {
+    get connectionId(): string {
+      throw new Error("the token has no subject");
+    },
+  });
+  expect(codes).toEqual([1_011]);
+});
+
+test("a renewal grants its channels even if the `channels` getter of the old identity has begun to throw", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const sessions = new Map([["old", {} as Identity]]);
+  const old = {
+    get channels() {
+      return (sessions.get("old") as Identity).channels;
+    },
+    expiresAt: a.clock.wallTime() + 1_000,
+  };
+  const { events } = (await handshake(a, old as Identity, { channels: { news: {} } }))();
+  sessions.clear();
+  await sim.clock.advance(600);
+  events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
 });

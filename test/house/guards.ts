@@ -444,6 +444,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a renewal that began before remove() grants all its channels except the removed ones",
   },
   {
+    harm: "a client stays connected as a user whom the application has signed out",
+    file: "src/server/clients.ts",
+    guard: "identity: { connectionId, userId },",
+    instead: "identity: admission.identity,",
+    testFile: "test/channel/revocation.test.ts",
+    testName:
+      "a client cannot renew anonymously after the application has signed it out by changing its identity",
+  },
+  {
     harm: "a client keeps its connectionId after its credentials have expired",
     file: "src/server/expiry.ts",
     guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
@@ -681,19 +690,27 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "the death of a node blocks the others, if a `leave` listener calls members()",
     file: "src/channel/member_lists.ts",
-    guard: "await this.#copies.spend(count);",
-    instead: "",
+    guard: "cost: countNow()",
+    instead: "cost: 0",
     testFile: "test/channel/channels.test.ts",
     testName: "a burst of members() calls in room:1 is answered over several turns",
   },
   {
+    harm: "the death of a node blocks the others, if a `leave` listener calls listConnections()",
+    file: "src/directory/connection_list.ts",
+    guard: "cost: examined",
+    instead: "cost: 0",
+    testFile: "test/cluster/manager.test.ts",
+    testName: "a burst of listConnections() calls for node a is answered over several turns",
+  },
+  {
     harm: "a client blocks a node whose authorize calls remove()",
     file: "src/server/client_rights.ts",
-    guard: "++calls > CALLS_MAX",
+    guard: "++staleAnswers >= STALE_ANSWERS_MAX",
     instead: "false",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a client that subscribes twice at once cannot block a node whose authorize removes it from its other room",
+      "a client that subscribes many times at once cannot block a node whose authorize removes it from its other room",
   },
   {
     harm: "many connections fill a node's memory with cached rights",
