@@ -63,6 +63,7 @@ interface Listings {
 export class ClientChannels {
   readonly #serving: Serving;
   readonly #connectionId: string;
+  readonly #userId: string | null;
   readonly #sink: ConnectionSink;
   readonly #rights: ClientRights;
   /**
@@ -93,9 +94,11 @@ export class ClientChannels {
     connectionId: string,
     sink: ConnectionSink,
     identity: Identity,
+    userId: string | null = null,
   ) {
     this.#serving = serving;
     this.#connectionId = connectionId;
+    this.#userId = userId;
     this.#sink = sink;
     this.#rights = new ClientRights(serving, authorize, connectionId, identity);
   }
@@ -230,7 +233,7 @@ export class ClientChannels {
     }
     const { channel, data } = decodePublish(request);
     await this.#checkPublishing(channel);
-    const sender = { connectionId: this.#connectionId, userId: this.#rights.userId };
+    const sender = { connectionId: this.#connectionId, userId: this.#userId };
     return JSON.stringify(await this.#serving.channels.publish(channel, data, {}, sender));
   }
 

@@ -54,10 +54,6 @@ export class ClientRights {
     this.#given = givenBy(identity);
   }
 
-  get userId(): string | null {
-    return this.#identity.userId ?? null;
-  }
-
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     if (this.#given.has(channel)) this.#given.set(channel, undefined);

@@ -20,7 +20,7 @@ import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
-import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import type { ConnectionDetails, ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
 import { type Admission, identify, originAllowed } from "./admission.ts";
 import { asChannelError, ClientChannels } from "./client_channels.ts";
@@ -237,6 +237,7 @@ function admit(
   const client = new Client(cluster, options, connectionId, socket, identity, {
     ...arrival,
     requestUrl,
+    userId,
   });
   cluster.registerConnection(connectionId, {
     endpoint,
@@ -286,6 +287,8 @@ class Client implements ConnectionSink {
   readonly #cluster: ServedCluster;
   readonly #options: ClientHandlers;
   readonly #connectionId: string;
+  /** The userId with which the client was registered. The application may change `#identity` later. */
+  readonly #userId: string | null;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
   /** When the socket opened, in `Clock.now()` milliseconds. */
@@ -304,13 +307,17 @@ class Client implements ConnectionSink {
     connectionId: string,
     socket: Socket,
     identity: Identity,
-    { isSdk, requestUrl, messageBytesMax }: Arrival & Pick<ConnectionSink, "requestUrl">,
+    { isSdk, requestUrl, messageBytesMax, userId }:
+      & Arrival
+      & Pick<ConnectionSink, "requestUrl">
+      & Pick<ConnectionDetails, "userId">,
   ) {
     this.envelope = isSdk ? encodeMessage : undefined;
     this.requestUrl = requestUrl;
     this.#cluster = cluster;
     this.#options = options;
     this.#connectionId = connectionId;
+    this.#userId = userId;
     this.#socket = socket;
     this.#identity = identity;
     this.#messageBytesMax = messageBytesMax;
@@ -471,6 +478,7 @@ class Client implements ConnectionSink {
       this.#connectionId,
       this,
       identity,
+      this.#userId,
     );
   }
 

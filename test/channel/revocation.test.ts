@@ -1,11 +1,18 @@
 /** Tests how a client loses its rights while `authenticate` or a handshake is still in progress. */
 import { describe, expect, test } from "bun:test";
 import { acceptor, flotillaRoutes, type Identity } from "../../mod.ts";
-import { encodeRenewal, encodeRequest, SUBPROTOCOL, TOPIC } from "../../src/client_protocol.ts";
+import {
+  encodePublish,
+  encodeRenewal,
+  encodeRequest,
+  SUBPROTOCOL,
+  TOPIC,
+} from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
+import { openClient } from "../support/open_client.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
 interface World extends AsyncDisposable {
@@ -209,6 +216,34 @@ test("a client cannot renew anonymously after the application has signed it out 
   events.message(encodeRenewal({}));
   await sim.clock.advance(600);
   expect(sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
+});
+
+test.each<[string, () => string | undefined]>([
+  ["names another user", () => "bob"],
+  ["has a userId that is too long", () => "x".repeat(3_000)],
+  ["throws", () => {
+    throw new Error("the session has ended");
+  }],
+])("a client publishes under its first userId even if its identity later %s", async (_, later) => {
+  await using it = await world();
+  const { sim, a, b } = it;
+  const senders: unknown[] = [];
+  b.cluster.channel("news").on("message", (_, { userId }) => senders.push(userId));
+  await sim.clock.advance(100);
+  let read = (): string | undefined => "eve";
+  class Login {
+    get userId(): string | undefined {
+      return read();
+    }
+  }
+  const client = openClient(a.cluster, "tab", { isSdk: true, identity: new Login() as Identity });
+  read = later;
+  const data = encodePublish("news", "hello");
+  client.message(
+    encodeRequest({ number: 1, ageMs: 0, sender: new Uint8Array(12), topic: TOPIC.publish, data }),
+  );
+  await sim.clock.advance(100);
+  expect([senders, b.events]).toEqual([["eve"], ["up a"]]);
 });
 
 test("a client can renew its credentials even if a getter of its old identity has begun to throw", async () => {

@@ -453,6 +453,14 @@ const PROTECTIONS: readonly Guard[] = [
       "a client cannot renew anonymously after the application has signed it out by changing its identity",
   },
   {
+    harm: "a client publishes under the name of another user after the application has changed its identity",
+    file: "src/server/clients.ts",
+    guard: "this.#userId,",
+    instead: "identity.userId,",
+    testFile: "test/channel/revocation.test.ts",
+    testName: "a client publishes under its first userId even if its identity later names another user",
+  },
+  {
     harm: "a client keeps its connectionId after its credentials have expired",
     file: "src/server/expiry.ts",
     guard: "if (admission.identity.connectionId !== identity.connectionId) return;",
