@@ -88,19 +88,20 @@ export class ClientChannels {
    */
   readonly #subscribed = new Map<string, Wish>();
 
+  /** `admitted` has the values that `identity` had when the client was admitted. They may have changed since. */
   constructor(
     serving: Serving,
     authorize: RouteOptions["authorize"],
     connectionId: string,
     sink: ConnectionSink,
     identity: Identity,
-    userId: string | null = null,
+    admitted: Pick<Identity, "channels"> & { readonly userId?: string | null } = identity,
   ) {
     this.#serving = serving;
     this.#connectionId = connectionId;
-    this.#userId = userId;
+    this.#userId = admitted.userId ?? null;
     this.#sink = sink;
-    this.#rights = new ClientRights(serving, authorize, connectionId, identity);
+    this.#rights = new ClientRights(serving, authorize, connectionId, identity, admitted);
   }
 
   /**

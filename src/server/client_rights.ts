@@ -41,17 +41,19 @@ export class ClientRights {
    */
   #given: Map<string, MemberOptions | undefined>;
 
+  /** `admitted` lists the channels that `identity` had when the client was admitted. */
   constructor(
     serving: Serving,
     authorize: RouteOptions["authorize"],
     connectionId: string,
     identity: Identity,
+    admitted: Pick<Identity, "channels"> = identity,
   ) {
     this.#serving = serving;
     this.#authorize = authorize;
     this.#connectionId = connectionId;
     this.#identity = identity;
-    this.#given = givenBy(identity);
+    this.#given = givenBy(admitted);
   }
 
   /** Revokes all rights in one channel. */

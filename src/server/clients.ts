@@ -247,7 +247,7 @@ function admit(
     ownId,
     tags,
   }, client);
-  if (names.length > 0 || channels !== undefined) client.enter(names);
+  if (names.length > 0 || channels !== undefined) client.enter(channels ?? {}, names);
   return new ClientEvents(client);
 }
 
@@ -467,24 +467,26 @@ class Client implements ConnectionSink {
 
   // --- Channels ---
 
+  /** Unless `enter()` was called, the client was admitted without channels. */
   get #channels(): ClientChannels {
-    return this.#ownChannels ??= this.#channelsFor(this.#identity);
+    return this.#ownChannels ??= this.#channelsWith({});
   }
 
-  #channelsFor(identity: Identity): ClientChannels {
+  #channelsWith(channels: NonNullable<Identity["channels"]>): ClientChannels {
     return new ClientChannels(
       this.#cluster.serving,
       this.#options.authorize,
       this.#connectionId,
       this,
-      identity,
-      this.#userId,
+      this.#identity,
+      { userId: this.#userId, channels },
     );
   }
 
   /** Subscribes the client to the channels listed in its identity and its URL. */
-  enter(inUrl: readonly string[]): void {
-    this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
+  enter(inIdentity: NonNullable<Identity["channels"]>, inUrl: readonly string[]): void {
+    this.#ownChannels ??= this.#channelsWith(inIdentity);
+    this.#ownChannels.subscribeInitially(Object.keys(inIdentity), inUrl);
   }
 
   removedFrom(channel: string, by: RemovedBy): boolean {
@@ -494,11 +496,9 @@ class Client implements ConnectionSink {
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */
   renewed(identity: Identity, removed: Iterable<string>): void {
-    // Does not read the old identity, whose getters may throw by now. It listed no channels if there is no
-    // `#ownChannels`.
-    if (identity.channels !== undefined) this.#ownChannels ??= this.#channelsFor({});
+    const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
     this.#identity = identity;
-    void this.#ownChannels?.renewed(identity, removed);
+    void channels?.renewed(identity, removed);
   }
 
   ended(code: number): void {

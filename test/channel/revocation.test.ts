@@ -314,3 +314,22 @@ test("a renewal grants its channels even if the `channels` getter of the old ide
   await sim.clock.advance(600);
   expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
 });
+
+test("a client can subscribe even if the `channels` getter of its identity has begun to throw", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const sessions = new Map([["eve", {} as Identity]]);
+  class Login {
+    get channels() {
+      return (sessions.get("eve") as Identity).channels;
+    }
+  }
+  const client = openClient(a.cluster, "tab", { isSdk: true, identity: new Login() as Identity });
+  sessions.clear();
+  const data = JSON.stringify({ channel: "news" });
+  client.message(
+    encodeRequest({ number: 1, ageMs: 0, sender: new Uint8Array(12), topic: TOPIC.subscribe, data }),
+  );
+  await sim.clock.advance(100);
+  expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
+});

@@ -455,8 +455,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client publishes under the name of another user after the application has changed its identity",
     file: "src/server/clients.ts",
-    guard: "this.#userId,",
-    instead: "identity.userId,",
+    guard: "userId: this.#userId,",
+    instead: "userId: this.#identity.userId,",
     testFile: "test/channel/revocation.test.ts",
     testName: "a client publishes under its first userId even if its identity later names another user",
   },
