@@ -63,6 +63,7 @@ interface Listings {
 export class ClientChannels {
   readonly #serving: Serving;
   readonly #connectionId: string;
+  readonly #userId: string | null;
   readonly #sink: ConnectionSink;
   readonly #rights: ClientRights;
   /**
@@ -87,17 +88,20 @@ export class ClientChannels {
    */
   readonly #subscribed = new Map<string, Wish>();
 
+  /** `admitted` has the values that `identity` had when the client was admitted. They may have changed since. */
   constructor(
     serving: Serving,
     authorize: RouteOptions["authorize"],
     connectionId: string,
     sink: ConnectionSink,
     identity: Identity,
+    admitted: Pick<Identity, "channels"> & { readonly userId?: string | null } = identity,
   ) {
     this.#serving = serving;
     this.#connectionId = connectionId;
+    this.#userId = admitted.userId ?? null;
     this.#sink = sink;
-    this.#rights = new ClientRights(serving, authorize, connectionId, identity);
+    this.#rights = new ClientRights(serving, authorize, connectionId, identity, admitted);
   }
 
   /**
@@ -230,7 +234,7 @@ export class ClientChannels {
     }
     const { channel, data } = decodePublish(request);
     await this.#checkPublishing(channel);
-    const sender = { connectionId: this.#connectionId, userId: this.#rights.userId };
+    const sender = { connectionId: this.#connectionId, userId: this.#userId };
     return JSON.stringify(await this.#serving.channels.publish(channel, data, {}, sender));
   }
 

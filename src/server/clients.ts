@@ -20,7 +20,7 @@ import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
-import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import type { ConnectionDetails, ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
 import { type Admission, identify, originAllowed } from "./admission.ts";
 import { asChannelError, ClientChannels } from "./client_channels.ts";
@@ -237,6 +237,7 @@ function admit(
   const client = new Client(cluster, options, connectionId, socket, identity, {
     ...arrival,
     requestUrl,
+    userId,
   });
   cluster.registerConnection(connectionId, {
     endpoint,
@@ -246,7 +247,7 @@ function admit(
     ownId,
     tags,
   }, client);
-  if (names.length > 0 || channels !== undefined) client.enter(names);
+  if (names.length > 0 || channels !== undefined) client.enter(channels ?? {}, names);
   return new ClientEvents(client);
 }
 
@@ -286,6 +287,8 @@ class Client implements ConnectionSink {
   readonly #cluster: ServedCluster;
   readonly #options: ClientHandlers;
   readonly #connectionId: string;
+  /** The userId with which the client was registered. The application may change `#identity` later. */
+  readonly #userId: string | null;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
   /** When the socket opened, in `Clock.now()` milliseconds. */
@@ -304,13 +307,17 @@ class Client implements ConnectionSink {
     connectionId: string,
     socket: Socket,
     identity: Identity,
-    { isSdk, requestUrl, messageBytesMax }: Arrival & Pick<ConnectionSink, "requestUrl">,
+    { isSdk, requestUrl, messageBytesMax, userId }:
+      & Arrival
+      & Pick<ConnectionSink, "requestUrl">
+      & Pick<ConnectionDetails, "userId">,
   ) {
     this.envelope = isSdk ? encodeMessage : undefined;
     this.requestUrl = requestUrl;
     this.#cluster = cluster;
     this.#options = options;
     this.#connectionId = connectionId;
+    this.#userId = userId;
     this.#socket = socket;
     this.#identity = identity;
     this.#messageBytesMax = messageBytesMax;
@@ -460,23 +467,26 @@ class Client implements ConnectionSink {
 
   // --- Channels ---
 
+  /** Unless `enter()` was called, the client was admitted without channels. */
   get #channels(): ClientChannels {
-    return this.#ownChannels ??= this.#channelsFor(this.#identity);
+    return this.#ownChannels ??= this.#channelsWith({});
   }
 
-  #channelsFor(identity: Identity): ClientChannels {
+  #channelsWith(channels: NonNullable<Identity["channels"]>): ClientChannels {
     return new ClientChannels(
       this.#cluster.serving,
       this.#options.authorize,
       this.#connectionId,
       this,
-      identity,
+      this.#identity,
+      { userId: this.#userId, channels },
     );
   }
 
   /** Subscribes the client to the channels listed in its identity and its URL. */
-  enter(inUrl: readonly string[]): void {
-    this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
+  enter(inIdentity: NonNullable<Identity["channels"]>, inUrl: readonly string[]): void {
+    this.#ownChannels ??= this.#channelsWith(inIdentity);
+    this.#ownChannels.subscribeInitially(Object.keys(inIdentity), inUrl);
   }
 
   removedFrom(channel: string, by: RemovedBy): boolean {
@@ -486,11 +496,9 @@ class Client implements ConnectionSink {
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */
   renewed(identity: Identity, removed: Iterable<string>): void {
-    // Does not read the old identity, whose getters may throw by now. It listed no channels if there is no
-    // `#ownChannels`.
-    if (identity.channels !== undefined) this.#ownChannels ??= this.#channelsFor({});
+    const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
     this.#identity = identity;
-    void this.#ownChannels?.renewed(identity, removed);
+    void channels?.renewed(identity, removed);
   }
 
   ended(code: number): void {
