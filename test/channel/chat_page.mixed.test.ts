@@ -127,6 +127,41 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   }, PATIENCE_MS);
 
   test(
+    "a page on a slow network does not show the late member list of the room that it has left",
+    async () => {
+      await choose(bob, "garden");
+      await write(bob, "back in a moment");
+      await shows(bob, "back in a moment");
+      // Bob enters the lobby, and moves on as soon as the page has asked for its members. The page's later
+      // requests are held back, so the member list of the kitchen does not arrive.
+      await bob.page.evaluate(`{
+      const { send } = WebSocket.prototype, held = [];
+      const choose = (name) => [...document.querySelectorAll("#rooms button")].find((each) => each.textContent === name).click();
+      globalThis.release = () => { WebSocket.prototype.send = send; for (const each of held) each(); };
+      choose("lobby");
+      new Promise((resolve) => WebSocket.prototype.send = function (data) {
+        send.call(this, data);
+        if (!new TextDecoder().decode(data).endsWith("room:lobby")) return;
+        WebSocket.prototype.send = function (data) { held.push(() => send.call(this, data)); };
+        queueMicrotask(() => choose("kitchen"));
+        this.addEventListener("message", ({ data }) => new TextDecoder().decode(data).includes('"ann"') && resolve());
+      });
+    }`);
+      // This message arrives after the member list.
+      await choose(ann, "bob");
+      await write(ann, "where are you?");
+      await shows(bob, "where are you?");
+      const people = await bob.page.locator("#people button").allTextContents();
+      await bob.page.evaluate("release()");
+      await choose(ann, "everybody");
+      await choose(bob, "lobby");
+      await bob.page.getByRole("button", { name: "ann" }).waitFor();
+      expect(people).toEqual(["everybody"]);
+    },
+    PATIENCE_MS,
+  );
+
+  test(
     "a visitor cannot impersonate a user by entering the same name or forging a cookie",
     async () => {
       const { page } = await browser.open(urls[1] as string);
