@@ -231,6 +231,9 @@ export class LocalServers<Message> {
         "cannot read a Socket.IO message: expected a binary batch, got text",
       );
     }
+    // The node also gets its own batches, which usually concern no server here. In the backlog, they would crowd
+    // out the events of other nodes, and delay the answers to this node's calls.
+    if (nodeId === this.#cluster.nodeId && !this.#hasReceiver(data)) return "";
     if (!this.#backlogBudget.take(data.byteLength)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
@@ -239,6 +242,14 @@ export class LocalServers<Message> {
     );
     const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
     return given.length === 0 ? "" : encodeValue(given);
+  }
+
+  /** Whether a batch has a message for a local server other than the sender of that message. */
+  #hasReceiver(data: Bytes): boolean {
+    return (decodeCbor(data) as Envelope[]).some(([sender, namespace]) => {
+      const locals = this.#byName.get(namespace);
+      return locals !== undefined && locals.size > (locals.has(sender) ? 1 : 0);
+    });
   }
 
   /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */

@@ -1100,8 +1100,16 @@ const GUARANTEES: readonly Guard[] = [
     file: "src/socket_io/local_servers.ts",
     guard: "if (id === sender) continue;",
     instead: "",
-    testFile: "test/socket_io/adapter.test.ts",
-    testName: "an event reaches the clients of all servers exactly once, with its binary data intact",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "a message reaches the other servers of its own node, but not its sender",
+  },
+  {
+    harm: "the batches of a busy Socket.IO server wait in its own backlog",
+    file: "src/socket_io/local_servers.ts",
+    guard: "!this.#hasReceiver(data)",
+    instead: "false",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "a busy node gets the answers of other nodes without waiting for its own backlog",
   },
 ];
 

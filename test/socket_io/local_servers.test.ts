@@ -140,3 +140,50 @@ test("an answer that fails while its batch waits for the next turn causes no unh
   });
   expect(await receive("first", "second")).toBe("malformed");
 });
+
+test("a busy node's own events do not crowd out the events of other servers", async () => {
+  const sim = new SimCluster(1);
+  const { cluster } = await sim.node("a");
+  await sim.whole();
+  const received: string[] = [];
+  const receive = (message: string): void => void received.push(message.trim());
+  const servers = new LocalServers<string>(cluster);
+  const id = servers.join({ namespace: "/", receive, countTargets: () => 1_000_000 });
+  const fromOther = (...messages: string[]): Promise<unknown> =>
+    cluster.requestNodes("socket.io", encodeCbor(messages.map((each) => ["other", "/", encodeValue(each)])));
+  const first = fromOther("1", "2");
+  servers.tell(id, "/", "x".repeat(17_000_000));
+  await sim.settle(Promise.all([first, fromOther("3".padEnd(17_000_000))]));
+  await sim.stop();
+  expect(received).toEqual(["1", "2", "3"]);
+});
+
+test("a busy node gets the answers of other nodes without waiting for its own backlog", async () => {
+  const sim = new SimCluster(1);
+  const [a, b] = [await sim.node("a"), await sim.node("b")];
+  await sim.whole();
+  // Node a never gets to its next turn, like a node whose backlog outlasts the timeout of the call.
+  const clock = { ...systemClock, timer: () => ({ cancel: () => {} }) };
+  const { nodeId, onNodeRequest, requestNode, requestNodes } = a.cluster;
+  const serving = { ...recorder().cluster.serving, clock };
+  const busy = new LocalServers<string>({ nodeId, onNodeRequest, requestNode, requestNodes, serving });
+  const busyId = busy.join({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
+  const idle = new LocalServers<string>(b.cluster);
+  idle.tell(idle.join({ namespace: "/", receive: () => "answer" }), "/", "event");
+  await sim.clock.advance(100);
+  const answers = await sim.settle(busy.ask(busyId, "/", "question", 1_000));
+  await sim.stop();
+  expect(answers).toEqual({ answers: ["answer"], silent: 0 });
+});
+
+test("a message reaches the other servers of its own node, but not its sender", async () => {
+  const sim = new SimCluster(1);
+  const { cluster } = await sim.node("a");
+  await sim.whole();
+  const servers = new LocalServers<string>(cluster);
+  const id = servers.join({ namespace: "/", receive: () => "sender" });
+  servers.join({ namespace: "/", receive: () => "other" });
+  const { answers } = await sim.settle(servers.ask(id, "/", "question", 1_000));
+  await sim.stop();
+  expect(answers).toEqual(["other"]);
+});
