@@ -3,7 +3,7 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
-import { FlotillaError, reasonOf } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { PacedQueue } from "./paced_queue.ts";
@@ -193,15 +193,15 @@ export class LocalServers<Message> {
     this.#batchBytes = 0;
     if (batch.length === 0) return;
     const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
-      this.#logFailures("events of Socket.IO for other servers were lost", replies);
+      // A node whose handler failed has logged the error, and may have handled all events.
+      const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
+      this.#logFailures("events of Socket.IO for other servers were lost", others);
     });
     this.track(delivery);
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {
-    for (const { code, message } of replies.filter(isFailure)) {
-      // The node on which the handler failed has already logged the error.
-      if (code === "handler-failed") continue;
+    for (const { message } of replies.filter(isFailure)) {
       this.#cluster.serving.logger.warn(warning, { reason: message });
     }
   }

@@ -187,3 +187,21 @@ test("a message reaches the other servers of its own node, but not its sender", 
   await sim.stop();
   expect(answers).toEqual(["other"]);
 });
+
+test("a call logs a warning if another node refuses it because its backlog is full", async () => {
+  const { cluster } = recorder();
+  const warnings: string[] = [];
+  // This is how the caller sees any error that the other node's handler throws.
+  const refusal = new FlotillaError(
+    "handler-failed",
+    "cannot get a reply: the handler of the request failed",
+  );
+  const servers = new LocalServers<string>({
+    ...cluster,
+    serving: { ...cluster.serving, logger: { ...silentLogger, warn: (text) => void warnings.push(text) } },
+    requestNodes: () => Promise.resolve(new Map([["b", refusal]])),
+  });
+  servers.tell("sender", "/", "event");
+  await servers.ask("sender", "/", "question", 1_000);
+  expect(warnings).toEqual(["answers of other Socket.IO servers are missing"]);
+});
