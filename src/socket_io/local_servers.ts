@@ -285,7 +285,8 @@ export class LocalServers<Message> {
           errors.push(thrown);
         }
       }
-      yield cost;
+      // A message without targets takes time, too, and the backlog can hold hundreds of thousands of them.
+      yield Math.max(cost, 1);
     }
     if (errors.length > 0) throw errors[0];
     return answers;

@@ -1066,7 +1066,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a burst of Socket.IO events blocks the node that receives them",
     file: "src/socket_io/local_servers.ts",
-    guard: "yield cost;",
+    guard: "yield Math.max(cost, 1);",
     instead: "",
     testFile: "test/socket_io/local_servers.test.ts",
     testName: "a burst of events for many clients is handled over several turns of the event loop, in order",

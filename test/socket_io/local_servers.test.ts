@@ -131,6 +131,15 @@ test("events that are handled at once do not count towards the limit for waiting
   expect(await Promise.all([send(), send()])).toEqual(["resolved", "resolved"]);
 });
 
+test("events that affect no local client also count towards the budget of a turn", async () => {
+  let received = 0;
+  const receive = receiver({ namespace: "/", receive: () => void received++ });
+  const outcome = receive(...Array<string>(10_001).fill("event"));
+  expect(received).toBe(10_000);
+  await outcome;
+  expect(received).toBe(10_001);
+});
+
 test("an answer that fails while its batch waits for the next turn causes no unhandled rejection", async () => {
   const failure = new FlotillaError("malformed", "cannot answer");
   const receive = receiver({
