@@ -3,7 +3,7 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
-import { FlotillaError, reasonOf } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { PacedQueue } from "./paced_queue.ts";
@@ -193,15 +193,15 @@ export class LocalServers<Message> {
     this.#batchBytes = 0;
     if (batch.length === 0) return;
     const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
-      this.#logFailures("events of Socket.IO for other servers were lost", replies);
+      // A node whose handler failed has logged the error, and may have handled all events.
+      const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
+      this.#logFailures("events of Socket.IO for other servers were lost", others);
     });
     this.track(delivery);
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {
-    for (const { code, message } of replies.filter(isFailure)) {
-      // The node on which the handler failed has already logged the error.
-      if (code === "handler-failed") continue;
+    for (const { message } of replies.filter(isFailure)) {
       this.#cluster.serving.logger.warn(warning, { reason: message });
     }
   }
@@ -231,6 +231,9 @@ export class LocalServers<Message> {
         "cannot read a Socket.IO message: expected a binary batch, got text",
       );
     }
+    // The node also gets its own batches, which usually concern no server here. In the backlog, they would crowd
+    // out the events of other nodes, and delay the answers to this node's calls.
+    if (nodeId === this.#cluster.nodeId && !this.#hasReceiver(data)) return "";
     if (!this.#backlogBudget.take(data.byteLength)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
@@ -239,6 +242,14 @@ export class LocalServers<Message> {
     );
     const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
     return given.length === 0 ? "" : encodeValue(given);
+  }
+
+  /** Whether a batch has a message for a local server other than the sender of that message. */
+  #hasReceiver(data: Bytes): boolean {
+    return (decodeCbor(data) as Envelope[]).some(([sender, namespace]) => {
+      const locals = this.#byName.get(namespace);
+      return locals !== undefined && locals.size > (locals.has(sender) ? 1 : 0);
+    });
   }
 
   /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
@@ -274,7 +285,8 @@ export class LocalServers<Message> {
           errors.push(thrown);
         }
       }
-      yield cost;
+      // A message without targets takes time, too, and the backlog can hold hundreds of thousands of them.
+      yield Math.max(cost, 1);
     }
     if (errors.length > 0) throw errors[0];
     return answers;
