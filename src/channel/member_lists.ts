@@ -19,8 +19,8 @@ const TURN_CHARACTERS = 1_000_000;
  */
 const TURN_MEMBERS = 10_000;
 /**
- * The maximum number of members in all lists that wait to be copied. Copying them takes about five seconds if their
- * `info` is small. With a longer queue, an `authorize` that calls `members()` would always time out.
+ * The maximum number of members in all lists that wait to be copied. Copying them takes 5 to 13 seconds if their
+ * `info` is small, and up to 30 seconds with 1 KiB each. An `authorize` that calls `members()` may then time out.
  */
 const WAITING_MEMBERS_MAX = 3_000_000;
 /** Sending one presence event counts as encoding this many characters. */
