@@ -94,7 +94,7 @@ export class ConnectionList {
   apply(session: Session, frame: DirectoryFrame): boolean {
     if (frame.kind === "listing") this.#requests.answered(session, frame.question, frame);
     else if (frame.kind === "list") {
-      // A query that has waited too long needs no answer, because the peer has timed out as well.
+      // Sends no answer if the query times out in the queue, because the peer has stopped waiting by then.
       this.#ownConnectionsInTurn(frame, FRAME_BYTES_MAX).then((listing) => {
         const answer = encodeFrame({ kind: "listing", question: frame.question, ...listing });
         session.send(CONTROL, DIRECTORY_PORT, answer);

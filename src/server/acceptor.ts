@@ -74,7 +74,8 @@ export function acceptor(
     try {
       admission = admissionOf(identity, wished === identity?.connectionId ? wished : null, serving);
     } catch (thrown) {
-      // A getter of the identity has thrown. On Deno, this runs in an event listener and would end the process.
+      // A getter of the identity has thrown. On Deno, this code runs in an event listener, where an uncaught
+      // error would end the process.
       admission = failedAdmission(thrown, serving);
     }
     const wanted: WantedUpgrade = {

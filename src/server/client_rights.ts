@@ -11,8 +11,8 @@ const OWN_RIGHTS = 64;
 /** The memory that a cached right takes if its channel has a long name, in bytes. */
 export const RIGHT_BYTES = 750;
 /**
- * A check fails once `remove()` has made this many of its answers stale. If `authorize` itself calls `remove()`, it
- * may make each of its answers stale. The check would then block the event loop until its deadline.
+ * A permission check fails after this many answers of `authorize` were invalidated by `remove()`. Without this limit,
+ * an `authorize` that calls `remove()` could cause endless retries, which block the event loop until the deadline.
  */
 const STALE_ANSWERS_MAX = 10;
 
@@ -128,7 +128,8 @@ export class ClientRights {
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) refuse(thrown);
       }
-      // Also counts answers that another check has asked for. Otherwise, concurrent checks would fail one by one.
+      // Concurrent checks share one call of `authorize`, and each of them counts its stale answer. If only the
+      // calling check counted it, every further check would add `STALE_ANSWERS_MAX` calls.
       const wasRemoved = this.#renewals === renewals && this.#rights.get(key) !== right;
       if (wasRemoved && ++staleAnswers >= STALE_ANSWERS_MAX) {
         const cause = new Error(`remove() has made ${STALE_ANSWERS_MAX} answers stale`);

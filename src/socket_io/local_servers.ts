@@ -16,9 +16,9 @@ const REQUEST = "socket.io";
  */
 const BATCH_BYTES_MAX = 1_048_576;
 /**
- * A batch waits 1 ms for more messages for each `BUSY_REQUESTS` requests that are in flight. Without this delay, an
- * `await` after every `emit()` would cause one request per event and exceed the node's request limit. The delay
- * grows, so that steady traffic to a paused node does not reach that limit for 45 seconds.
+ * Each `BUSY_REQUESTS` requests in flight delay the next batch by 1 ms, so that it collects more messages. Without
+ * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request limit.
+ * With it, steady traffic to a paused node takes 45 seconds to reach that limit.
  */
 const BUSY_REQUESTS = 1_000;
 /**
@@ -39,8 +39,8 @@ const UNANSWERED_BYTES_MAX = 67_108_864;
  */
 const TURN_SOCKETS_MS = 20;
 /**
- * For how many local sockets the node handles messages before it yields to the event loop. A burst of 2,000 events for
- * 1,000 clients would otherwise block the node until its peers declare it down, and it would miss the next events.
+ * How many deliveries to local sockets the node makes before it yields to the event loop. A burst of 2,000 events for
+ * 1,000 clients would otherwise block the node until its peers declare it down.
  */
 const TURN_TARGETS = 10_000;
 /** The maximum total size of the received batches that wait for their turn, in bytes. */
@@ -69,7 +69,7 @@ export interface LocalNamespace<Message> {
    * or undefined if there is none. `arrivedAt` is the `Clock.now()` at which the message reached this node.
    */
   receive(message: Message, nodeId: string, arrivedAt: number): unknown;
-  /** Estimates how many local sockets a message affects. Default 0. */
+  /** Estimates how many local sockets a message affects. If this method is missing, the estimate is 0. */
   countTargets?(message: Message): number;
 }
 

@@ -1094,7 +1094,7 @@ describe("members", () => {
     const presence = { count: () => count, members: () => (copied++, []) };
     const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
-    await lists.ofChannel("room"); // uses up the budget of this turn
+    await lists.ofChannel("room"); // exhausts the per-turn budget, so the next calls must wait
     count = 1;
     const calls = Array.from({ length: 10 }, () => lists.ofChannel("room"));
     await Promise.resolve(); // lets the calls enter the queue

@@ -264,7 +264,7 @@ describe("acknowledgements of clients", () => {
       b.io.serverSideEmit("long", Buffer.alloc(7_000_000));
       acknowledge(42);
       await new Promise((resolve) => b.socket.on("acknowledged", resolve) && b.client.emit("acknowledged"));
-      // This request began after the acknowledgement, and times out after `deliveryTimeoutMs`.
+      // Waits for this request to time out. By then, the acknowledgement has been queued for `deliveryTimeoutMs`.
       await b.cluster.requestNode("a", "anything", "").catch(() => {});
       servers.hub.heal();
       expect(await answers).toEqual([42]);
@@ -402,7 +402,7 @@ describe("sockets of other servers", () => {
     expect((await lateFetch()).found).toBe(1);
   });
 
-  test("fetchSockets() logs a warning if a server has skipped the call, even before its own timer fires", async () => {
+  test("fetchSockets() logs a warning if a busy server gives up before the caller has timed out", async () => {
     expect((await lateFetch()).warnings).toEqual(["answers of other Socket.IO servers are missing"]);
   });
 

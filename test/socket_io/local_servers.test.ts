@@ -171,7 +171,7 @@ test("a busy node gets the answers of other nodes without waiting for its own ba
   const sim = new SimCluster(1);
   const [a, b] = [await sim.node("a"), await sim.node("b")];
   await sim.whole();
-  // Node a never gets to its next turn, like a node whose backlog outlasts the timeout of the call.
+  // The timers of this clock never fire, so node a never works off its backlog.
   const clock = { ...systemClock, timer: () => ({ cancel: () => {} }) };
   const { nodeId, onNodeRequest, requestNode, requestNodes } = a.cluster;
   const serving = { ...recorder().cluster.serving, clock };
