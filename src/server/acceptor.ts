@@ -1,7 +1,7 @@
 import { SUBPROTOCOL } from "../client_protocol.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
-import { type Admission, admissionOf, failedAdmission } from "./admission.ts";
+import { admissionOf } from "./admission.ts";
 import { type Arrival, type ClientHandlers, opener, socketOptions } from "./clients.ts";
 import type { ClientOptions } from "./contract.ts";
 import { CLIENT_RULES, clientSettings } from "./listen.ts";
@@ -69,15 +69,7 @@ export function acceptor(
     // the first subprotocol that the client offered.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
     const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk, closeCount };
-    const wished = new URL(url).searchParams.get("id");
-    let admission: Admission;
-    try {
-      admission = admissionOf(identity, wished === identity?.connectionId ? wished : null, serving);
-    } catch (thrown) {
-      // A getter of the identity has thrown. On Deno, this code runs in an event listener, where an uncaught
-      // error would end the process.
-      admission = failedAdmission(thrown, serving);
-    }
+    const admission = admissionOf(identity, new URL(url).searchParams.get("id"), serving);
     const wanted: WantedUpgrade = {
       open: opener(cluster, options, admission, arrival),
       ...socketOptions(arrival),

@@ -4,6 +4,7 @@ import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { checkChannelName, infoOf } from "../channel/contract.ts";
 import { describeThrown, reasonOf, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
+import type { LogFields } from "../lib/logger.ts";
 import { isLoopback } from "../lib/loopback.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Random } from "../lib/random.ts";
@@ -80,6 +81,30 @@ function isSameOrigin(allowed: URL | null, page: URL): boolean {
 
 // --- Identities ---
 
+/**
+ * The properties of an identity, read once. The library uses only this copy, because the application may
+ * change the original later, and its getters may begin to throw.
+ */
+export type IdentityCopy =
+  & { readonly [Name in keyof Required<Identity>]: Identity[Name] | undefined }
+  & {
+    /** The application's own object. Its handlers get this object, not the copy. */
+    readonly original: Identity;
+  };
+
+/** Throws if a getter of `original` throws. Does not validate the properties. */
+export function copyOf(original: Identity): IdentityCopy {
+  const { connectionId, userId, channels, tags, expiresAt } = original;
+  return {
+    original,
+    connectionId,
+    userId,
+    channels: isRecord(channels) ? { ...channels } : channels,
+    tags,
+    expiresAt,
+  };
+}
+
 /** The connectionId of a new client, or the code and reason with which its socket is closed. */
 export type Admission =
   | {
@@ -90,10 +115,7 @@ export type Admission =
      * node.
      */
     readonly ownId: boolean;
-    /** The identity returned by `authenticate`. */
-    readonly identity: Identity;
-    /** See `Identity.expiresAt`. Infinity if the credentials do not expire. */
-    readonly expiresAt: number;
+    readonly identity: IdentityCopy;
   }
   | {
     readonly admitted: false;
@@ -117,92 +139,83 @@ export async function identify(
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);
   }
   if (authenticate === undefined) {
-    if (wished === null) return admitted({ connectionId: randomId(serving.random) });
-    if (serving.dev) return admitted({ connectionId: wished, ownId: true });
+    if (wished === null) return admitted(randomId(serving.random), false, copyOf({}));
+    if (serving.dev) return admitted(wished, true, copyOf({}));
     return refused("unauthorized", CLOSE.unauthorized, "?id= needs authentication on this server");
   }
+  const admission = await withDeadline(serving.clock, () => authenticate(request, remote))
+    .then((identity) => admissionOf(identity, wished, serving), (thrown) => failed(thrown, serving));
+  if (!admission.admitted || wished === null || admission.ownId) return admission;
+  return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
+}
+
+/**
+ * Admits a client under the identity supplied by the application. Refuses the client if the identity is null
+ * or invalid. `wished` is the `?id=` of the client's URL. Never throws.
+ */
+export function admissionOf(identity: Identity | null, wished: string | null, serving: Serving): Admission {
   try {
-    const identity = await withDeadline(serving.clock, () => authenticate(request, remote));
-    // The getters of the identity are code of the application too, and may throw.
-    return admissionOf(identity, wished, serving);
+    return checked(identity, wished, serving);
   } catch (thrown) {
-    return failedAdmission(thrown, serving);
+    // A getter of the identity has thrown.
+    return failed(thrown, serving);
   }
 }
 
-/** Logs that `authenticate` or a getter of the identity has failed, and refuses the client. */
-export function failedAdmission(thrown: unknown, { logger }: Serving): Admission {
+function failed(thrown: unknown, { logger }: Serving): Admission {
   logger.error("refused a client: authenticate failed", describeThrown(thrown));
   return refused("handler-failed", CLOSE.internal, "authentication failed");
 }
 
 const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt"];
 
-/**
- * Admits a client under the identity supplied by the application. Refuses the client if the identity is null
- * or invalid.
- */
-export function admissionOf(identity: Identity | null, wished: string | null, serving: Serving): Admission {
+function checked(identity: Identity | null, wished: string | null, serving: Serving): Admission {
+  const invalid = (problem: string, fields: LogFields): Admission => {
+    serving.logger.error(`refused a client: its identity ${problem}`, fields);
+    return refused("handler-failed", CLOSE.internal, "authentication failed");
+  };
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
   // An `authenticate` function written in JavaScript may return a boolean instead of an identity. A result of
   // `false` must not admit the client.
-  if (typeof identity !== "object") {
-    serving.logger.error("refused a client: its identity is not an object", {
-      identity: shown(identity),
-    });
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
-  }
+  if (typeof identity !== "object") return invalid("is not an object", { identity: shown(identity) });
   const names = Object.keys(identity);
   // Rejects objects that were returned by mistake, such as `[]` or a `Response`. A valid identity is `{}` or
   // has at least one property of `Identity`. The `in` operator also finds inherited getters.
   const isIdentity = IDENTITY_NAMES.some((name) => name in identity) ||
     (names.length === 0 && isPlainObject(identity));
   if (!isIdentity) {
-    serving.logger.error("refused a client: its identity has none of the expected properties", {
-      identity: shown(identity),
-      properties: shown(names.join(", ")),
-    });
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
+    const fields = { identity: shown(identity), properties: shown(names.join(", ")) };
+    return invalid("has none of the expected properties", fields);
   }
-  const { connectionId = randomId(serving.random), expiresAt = Infinity } = identity;
+  const copy = copyOf(identity);
+  const { connectionId = randomId(serving.random), expiresAt = Infinity } = copy;
   if (!isConnectionId(connectionId)) {
-    serving.logger.error("refused a client: its identity has an invalid connectionId", {
+    return invalid("has an invalid connectionId", {
       connectionId: shown(connectionId),
       rule: CONNECTION_ID_RULE,
     });
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
   }
-  const problem = problemOf(identity);
-  if (problem !== undefined) {
-    serving.logger.error("refused a client: its identity is invalid", { connectionId, reason: problem });
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
-  }
+  const problem = problemOf(copy);
+  if (problem !== undefined) return invalid("is invalid", { connectionId, reason: problem });
   const now = serving.clock.wallTime();
   // Detects an `expiresAt` given in seconds, as in a JSON Web Token. Read as milliseconds, such a value is a
   // date in January 1970.
   const isInSeconds = expiresAt > 0 && expiresAt < now / 100;
   if (typeof expiresAt !== "number" || Number.isNaN(expiresAt) || isInSeconds) {
-    serving.logger.error("refused a client: its identity has an invalid expiresAt", {
-      expiresAt: shown(expiresAt),
-      rule:
-        "it must be a number of milliseconds since the Unix epoch, such as 1_000 * exp of a JSON Web Token",
-    });
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
+    const rule =
+      "it must be a number of milliseconds since the Unix epoch, such as 1_000 * exp of a JSON Web Token";
+    return invalid("has an invalid expiresAt", { expiresAt: shown(expiresAt), rule });
   }
   if (expiresAt <= now) return refused("unauthorized", CLOSE.unauthorized, EXPIRED);
-  if (wished === null) return admitted({ connectionId, identity, expiresAt });
-  if (wished === identity.connectionId) {
-    return admitted({ connectionId, ownId: true, identity, expiresAt });
-  }
-  return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
+  return admitted(connectionId, wished === connectionId, copy);
 }
 
 /** Validates an identity's userId and channels. Returns a description of the problem, or undefined. */
-function problemOf({ userId, channels = {} }: Identity): string | undefined {
+function problemOf({ userId, channels = {} }: IdentityCopy): string | undefined {
   if (userId !== undefined && !isConnectionId(userId)) {
     return `userId ${shown(userId)} must be ${CONNECTION_ID_RULE}`;
   }
-  if (typeof channels !== "object" || channels === null || Array.isArray(channels)) {
+  if (!isRecord(channels)) {
     return `channels must be an object such as { "room:42": {} }, not ${shown(channels)}`;
   }
   try {
@@ -224,11 +237,13 @@ function randomId(random: Random): string {
   return text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-function admitted(given: Partial<Admitted> & Pick<Admitted, "connectionId">): Admitted {
-  return { admitted: true, ownId: false, identity: {}, expiresAt: Infinity, ...given };
+function isRecord(value: unknown): value is object {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-type Admitted = Extract<Admission, { readonly admitted: true }>;
+function admitted(connectionId: string, ownId: boolean, identity: IdentityCopy): Admission {
+  return { admitted: true, connectionId, ownId, identity };
+}
 
 function refused(kind: RejectionKind, code: number, reason: string): Admission {
   return { admitted: false, kind, code, reason };

@@ -7,10 +7,11 @@ import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import type { IdentityCopy } from "./admission.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
-import type { Identity, RouteOptions, Serving } from "./serving.ts";
+import type { RouteOptions, Serving } from "./serving.ts";
 
 /**
  * The maximum length of a request that names a channel. The longest name fits even if JSON escapes every
@@ -88,20 +89,18 @@ export class ClientChannels {
    */
   readonly #subscribed = new Map<string, Wish>();
 
-  /** `admitted` has the values that `identity` had when the client was admitted. They may have changed since. */
   constructor(
     serving: Serving,
     authorize: RouteOptions["authorize"],
     connectionId: string,
     sink: ConnectionSink,
-    identity: Identity,
-    admitted: Pick<Identity, "channels"> & { readonly userId?: string | null } = identity,
+    identity: IdentityCopy,
   ) {
     this.#serving = serving;
     this.#connectionId = connectionId;
-    this.#userId = admitted.userId ?? null;
+    this.#userId = identity.userId ?? null;
     this.#sink = sink;
-    this.#rights = new ClientRights(serving, authorize, connectionId, identity, admitted);
+    this.#rights = new ClientRights(serving, authorize, connectionId, identity);
   }
 
   /**
@@ -356,7 +355,7 @@ export class ClientChannels {
    * If `authorize` throws or times out, or if the node is overloaded, closes the connection, so that the SDK
    * reconnects and subscribes again. The SDK would not retry if only the subscription were ended.
    */
-  async renewed(identity: Identity, removed: Iterable<string> = []): Promise<void> {
+  async renewed(identity: IdentityCopy, removed: Iterable<string> = []): Promise<void> {
     const earlier = [...this.#subscribed];
     const added = this.#rights.renew(identity, removed).filter((channel) => !this.#subscribed.has(channel))
       .map((channel) => [channel, this.#wishFor(channel)] as const);

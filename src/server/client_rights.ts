@@ -1,6 +1,7 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
+import type { IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
 
@@ -41,19 +42,17 @@ export class ClientRights {
    */
   #given: Map<string, MemberOptions | undefined>;
 
-  /** `admitted` lists the channels that `identity` had when the client was admitted. */
   constructor(
     serving: Serving,
     authorize: RouteOptions["authorize"],
     connectionId: string,
-    identity: Identity,
-    admitted: Pick<Identity, "channels"> = identity,
+    identity: IdentityCopy,
   ) {
     this.#serving = serving;
     this.#authorize = authorize;
     this.#connectionId = connectionId;
-    this.#identity = identity;
-    this.#given = givenBy(admitted);
+    this.#identity = identity.original;
+    this.#given = givenBy(identity);
   }
 
   /** Revokes all rights in one channel. */
@@ -77,9 +76,9 @@ export class ClientRights {
    * lists and the old one did not. The identity does not grant the channels in `removed`, because
    * `authenticate` may have listed them before the application revoked them.
    */
-  renew(identity: Identity, removed: Iterable<string>): string[] {
+  renew(identity: IdentityCopy, removed: Iterable<string>): string[] {
     const earlier = this.#given;
-    this.#identity = identity;
+    this.#identity = identity.original;
     this.#renewals++;
     this.#rights.clear();
     this.#trim();
@@ -234,7 +233,7 @@ function withConnectionId(identity: Identity, connectionId: string): ChannelAcce
   return Object.setPrototypeOf(copy, new Proxy(identity, { get }));
 }
 
-function givenBy({ channels = {} }: Identity): Map<string, MemberOptions> {
+function givenBy({ channels = {} }: IdentityCopy): Map<string, MemberOptions> {
   return new Map(Object.entries(channels));
 }
 

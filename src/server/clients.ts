@@ -20,14 +20,14 @@ import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
-import type { ConnectionDetails, ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
-import { type Admission, identify, originAllowed } from "./admission.ts";
+import { type Admission, identify, type IdentityCopy, originAllowed } from "./admission.ts";
 import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
-import type { Identity, RouteOptions, ServedCluster } from "./serving.ts";
+import type { RouteOptions, ServedCluster } from "./serving.ts";
 import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
 import { decoded } from "./sockets/plain_path.ts";
 import { tooLongReason } from "./sockets/server_socket.ts";
@@ -137,22 +137,18 @@ export function opener(
   identifyAgain?: (request: Request) => Promise<Admission>,
 ): OpenSocket {
   const open: OpenSocket = (socket) => admit(cluster, options, admission, socket, arrival);
-  if (!admission.admitted || admission.expiresAt === Infinity) return open;
+  if (!admission.admitted || (admission.identity.expiresAt ?? Infinity) === Infinity) return open;
   const authorization = {
-    expiresAt: admission.expiresAt,
+    identity: admission.identity,
     url: arrival.url,
     headers: new Headers(arrival.headers),
     identify: arrival.isSdk ? identifyAgain : undefined,
   };
   return (socket) => {
-    // Copies the ids. By the time of a renewal, the application may have changed the identity, or its getters
-    // may throw.
-    const { connectionId, userId } = admission.identity;
     const events = open(socket);
     const client = events instanceof ClientEvents ? events.client : undefined;
     const expiry = new Expiry(events, socket, {
       ...authorization,
-      identity: { connectionId, userId },
       renewed: (identity, removed) => client?.renewed(identity, removed),
     }, cluster.serving);
     if (client !== undefined) client.expiry = expiry;
@@ -215,7 +211,6 @@ function admit(
   const endpoint = new URL(url).pathname;
   const requestUrl = isSdk ? undefined : urlToRepeat(url);
   const { connectionId, ownId, identity } = admission;
-  // A getter may throw. If that happened after the registration, nothing would unregister the connection.
   const { userId = null, tags = NO_TAGS, channels } = identity;
   const { recentCloses } = cluster.serving.channels;
   const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
@@ -234,11 +229,7 @@ function admit(
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
   cluster.serving.replies.clientConnected();
-  const client = new Client(cluster, options, connectionId, socket, identity, {
-    ...arrival,
-    requestUrl,
-    userId,
-  });
+  const client = new Client(cluster, options, connectionId, socket, identity, { ...arrival, requestUrl });
   cluster.registerConnection(connectionId, {
     endpoint,
     remoteAddress: remote === undefined ? null : hostAndPort(remote.address, remote.port),
@@ -247,7 +238,7 @@ function admit(
     ownId,
     tags,
   }, client);
-  if (names.length > 0 || channels !== undefined) client.enter(channels ?? {}, names);
+  if (names.length > 0 || channels !== undefined) client.enter(names);
   return new ClientEvents(client);
 }
 
@@ -287,15 +278,13 @@ class Client implements ConnectionSink {
   readonly #cluster: ServedCluster;
   readonly #options: ClientHandlers;
   readonly #connectionId: string;
-  /** The userId with which the client was registered. The application may change `#identity` later. */
-  readonly #userId: string | null;
   readonly #socket: Socket;
   readonly #messageBytesMax: number;
   /** When the socket opened, in `Clock.now()` milliseconds. */
   readonly #connectedAt: number;
   /** The queue of the client's messages. Undefined until the client sends a message, to save memory. */
   #turns: Turns | undefined;
-  #identity: Identity;
+  #identity: IdentityCopy;
   /** Handles the client's channel operations. Created on first use, to save memory. */
   #ownChannels: ClientChannels | undefined;
   /** Resolves when the socket has closed. Created on first use, to save memory. */
@@ -306,18 +295,14 @@ class Client implements ConnectionSink {
     options: ClientHandlers,
     connectionId: string,
     socket: Socket,
-    identity: Identity,
-    { isSdk, requestUrl, messageBytesMax, userId }:
-      & Arrival
-      & Pick<ConnectionSink, "requestUrl">
-      & Pick<ConnectionDetails, "userId">,
+    identity: IdentityCopy,
+    { isSdk, requestUrl, messageBytesMax }: Arrival & Pick<ConnectionSink, "requestUrl">,
   ) {
     this.envelope = isSdk ? encodeMessage : undefined;
     this.requestUrl = requestUrl;
     this.#cluster = cluster;
     this.#options = options;
     this.#connectionId = connectionId;
-    this.#userId = userId;
     this.#socket = socket;
     this.#identity = identity;
     this.#messageBytesMax = messageBytesMax;
@@ -383,7 +368,9 @@ class Client implements ConnectionSink {
     const { onMessage } = this.#options;
     if (onMessage === undefined) return;
     try {
-      const handled = this.#inTurn(() => onMessage(this.#connectionId, data, this.#cluster, this.#identity))
+      const handled = this.#inTurn(() =>
+        onMessage(this.#connectionId, data, this.#cluster, this.#identity.original)
+      )
         ?.catch((thrown) => this.#failed(thrown));
       if (handled !== undefined) this.#cluster.serving.handling(handled);
       return handled;
@@ -399,7 +386,7 @@ class Client implements ConnectionSink {
    */
   async #confirmed(data: string | Bytes): Promise<void> {
     const call = async (): Promise<unknown> =>
-      await this.#options.onMessage?.(this.#connectionId, data, this.#cluster, this.#identity);
+      await this.#options.onMessage?.(this.#connectionId, data, this.#cluster, this.#identity.original);
     let results: PromiseSettledResult<unknown>[] = [];
     await this.#inTurn(async () => {
       results = await Promise.allSettled([call()]);
@@ -453,7 +440,7 @@ class Client implements ConnectionSink {
     const handler = topic === TOPIC.message
       ? () => this.#confirmed(data)
       : topic === TOPIC.application && onRequest !== undefined
-      ? () => onRequest(id, data, this.#cluster, this.#identity)
+      ? () => onRequest(id, data, this.#cluster, this.#identity.original)
       : undefined;
     return replyOf(handler, (thrown) => {
       const { serving } = this.#cluster;
@@ -467,26 +454,21 @@ class Client implements ConnectionSink {
 
   // --- Channels ---
 
-  /** Unless `enter()` was called, the client was admitted without channels. */
   get #channels(): ClientChannels {
-    return this.#ownChannels ??= this.#channelsWith({});
-  }
-
-  #channelsWith(channels: NonNullable<Identity["channels"]>): ClientChannels {
-    return new ClientChannels(
-      this.#cluster.serving,
-      this.#options.authorize,
+    const { serving } = this.#cluster;
+    const { authorize } = this.#options;
+    return this.#ownChannels ??= new ClientChannels(
+      serving,
+      authorize,
       this.#connectionId,
       this,
       this.#identity,
-      { userId: this.#userId, channels },
     );
   }
 
   /** Subscribes the client to the channels listed in its identity and its URL. */
-  enter(inIdentity: NonNullable<Identity["channels"]>, inUrl: readonly string[]): void {
-    this.#ownChannels ??= this.#channelsWith(inIdentity);
-    this.#ownChannels.subscribeInitially(Object.keys(inIdentity), inUrl);
+  enter(inUrl: readonly string[]): void {
+    this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
   }
 
   removedFrom(channel: string, by: RemovedBy): boolean {
@@ -495,7 +477,7 @@ class Client implements ConnectionSink {
   }
 
   /** Updates the client's identity and channel rights after the client has renewed its credentials. */
-  renewed(identity: Identity, removed: Iterable<string>): void {
+  renewed(identity: IdentityCopy, removed: Iterable<string>): void {
     const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
     this.#identity = identity;
     void channels?.renewed(identity, removed);

@@ -4,8 +4,8 @@ import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
-import type { Admission } from "./admission.ts";
-import type { Identity, Serving } from "./serving.ts";
+import type { Admission, IdentityCopy } from "./admission.ts";
+import type { Serving } from "./serving.ts";
 
 /**
  * The server asks a client to renew its credentials this many ms before they expire. For short-lived
@@ -26,12 +26,10 @@ const RENEW_MS_MIN = 20;
  */
 export const SAVED_RENEWALS_MAX = 16;
 
-/** An admitted client's identity and expiry time, and the data needed to renew its credentials. */
+/** An admitted client's identity, and the data needed to renew its credentials. */
 export interface Authorization {
-  /** When the client's credentials expire, in ms since the Unix epoch. */
-  readonly expiresAt: number;
-  /** The ids in the client's first identity. */
-  readonly identity: { readonly connectionId?: string | undefined; readonly userId?: string | undefined };
+  /** The client's first identity. */
+  readonly identity: IdentityCopy;
   /** The URL and headers of the client's handshake. */
   readonly url: string;
   readonly headers: Headers;
@@ -41,7 +39,7 @@ export interface Authorization {
    * Called when the client's new credentials have been accepted. `removed` lists the channels from which the
    * application removed the client while `authenticate` was running.
    */
-  readonly renewed: (identity: Identity, removed: Iterable<string>) => void;
+  readonly renewed: (identity: IdentityCopy, removed: Iterable<string>) => void;
 }
 
 /**
@@ -79,7 +77,7 @@ export class Expiry implements SocketEvents {
     this.#socket = socket;
     this.#authorization = authorization;
     this.#serving = serving;
-    this.#expiresAt = authorization.expiresAt;
+    this.#expiresAt = authorization.identity.expiresAt ?? Infinity;
     this.#wait();
   }
 
@@ -149,10 +147,10 @@ export class Expiry implements SocketEvents {
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
     this.#lastAccepted = number;
-    this.#expiresAt = admission.expiresAt;
+    this.#expiresAt = admission.identity.expiresAt ?? Infinity;
     this.#authorization.renewed(admission.identity, removed);
     this.#timer?.cancel();
-    if (admission.expiresAt !== Infinity) this.#wait();
+    if (this.#expiresAt !== Infinity) this.#wait();
   }
 
   #refuse(reason: string): void {

@@ -15,6 +15,7 @@ import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { pausingClock } from "../../src/lib/server_clock.ts";
+import { copyOf } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import { RawClient } from "../server/raw_client.ts";
@@ -70,7 +71,13 @@ describe("a client", () => {
     const cluster = new FakeCluster();
     cluster.clock = clock.view();
     const never = (): Promise<boolean> => new Promise(() => {});
-    const channels = new ClientChannels(cluster.serving, never, "alice", new FakeSink(clock.view()), {});
+    const channels = new ClientChannels(
+      cluster.serving,
+      never,
+      "alice",
+      new FakeSink(clock.view()),
+      copyOf({}),
+    );
     let code = "pending";
     void codeOf(channels.subscribe("news")).then((each) => void (code = each));
     await clock.advance(9_900);
@@ -108,7 +115,7 @@ describe("a client", () => {
   ])("a client that sends %s in a request about channels gets an error", async (_, frame) => {
     const cluster = new FakeCluster();
     const sink = new FakeSink(cluster.clock);
-    const channels = new ClientChannels(cluster.serving, undefined, "alice", sink, {});
+    const channels = new ClientChannels(cluster.serving, undefined, "alice", sink, copyOf({}));
     expect(["malformed", "other", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
@@ -119,7 +126,7 @@ describe("a client", () => {
       () => false,
       "alice",
       new FakeSink(cluster.clock),
-      {},
+      copyOf({}),
     );
     const subscribe = (json: string) => codeOf(channels.answer(request(TOPIC.subscribe, json)));
     expect(await subscribe("[".repeat(10_000))).toBe("invalid-option");
@@ -149,7 +156,13 @@ describe("a client", () => {
   test("a client cannot bypass connectionChannelsMax by sending an array as a channel name", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { connectionChannelsMax: 1 });
-    const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});
+    const channels = new ClientChannels(
+      node.cluster.serving,
+      undefined,
+      "alice",
+      node.connect("alice"),
+      copyOf({}),
+    );
     for (const channel of ["one", ["one"], "two"]) {
       await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
     }
@@ -164,7 +177,7 @@ describe("a client", () => {
     const client = (id: string) => {
       const sink = new FakeSink(sim.clock);
       node.cluster.registerConnection(id, { userId: id }, sink);
-      const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, {});
+      const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, copyOf({}));
       return (index: number): Promise<string> => {
         const frame = request(TOPIC.subscribe, JSON.stringify({ channel: `${index}` }));
         return sim.settle(codeOf(channels.answer(frame)));
@@ -196,8 +209,8 @@ describe("a client", () => {
       for (let index = 0; index < count; index++) await rights.check("publish", `${index}`);
       return calls;
     };
-    const eve = new ClientRights(serving, authorize, "eve", {});
-    const alice = new ClientRights(serving, authorize, "alice", {});
+    const eve = new ClientRights(serving, authorize, "eve", copyOf({}));
+    const alice = new ClientRights(serving, authorize, "alice", copyOf({}));
     budget.add(budget.bytesMax - 100 * RIGHT_BYTES);
     const usedBefore = budget.used;
     expect([await callsFor(eve, 164), await callsFor(eve, 164)]).toEqual([164, 0]);
@@ -216,8 +229,10 @@ describe("a client", () => {
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
     const alice = node.connect("alice", 125); // reads 1 Mbit/s
-    await sim.settle(new ClientChannels(serving, undefined, "alice", alice, {}).subscribe("room", true));
-    const mallory = new ClientChannels(serving, undefined, "mallory", node.connect("mallory"), {});
+    await sim.settle(
+      new ClientChannels(serving, undefined, "alice", alice, copyOf({})).subscribe("room", true),
+    );
+    const mallory = new ClientChannels(serving, undefined, "mallory", node.connect("mallory"), copyOf({}));
     for (let round = 0; round < 5_000; round++) {
       void mallory.subscribe("room");
       await sim.clock.advance(round % 5 === 0 ? 1 : 0);
@@ -234,7 +249,13 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);
-    const channels = new ClientChannels(node.cluster.serving, undefined, "alice", node.connect("alice"), {});
+    const channels = new ClientChannels(
+      node.cluster.serving,
+      undefined,
+      "alice",
+      node.connect("alice"),
+      copyOf({}),
+    );
     const codes: string[] = [];
     for (let count = 0; count < 4; count++) {
       void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
@@ -256,7 +277,7 @@ describe("a client", () => {
     const now = (): number => sim.clock.now() + answeredAt.length * 100;
     const clock = pausingClock({ ...systemClock, now, timer: sim.clock.timer.bind(sim.clock) });
     const serving = { ...node.cluster.serving, clock };
-    const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), {});
+    const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), copyOf({}));
     for (let count = 0; count < 10; count++) {
       void channels.answer(request(TOPIC.members, "room")).then(() => answeredAt.push(sim.clock.now()));
     }
@@ -268,7 +289,13 @@ describe("a client", () => {
   test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
-    const channels = new ClientChannels(node.cluster.serving, () => false, "eve", node.connect("eve"), {});
+    const channels = new ClientChannels(
+      node.cluster.serving,
+      () => false,
+      "eve",
+      node.connect("eve"),
+      copyOf({}),
+    );
     const codes: string[] = [];
     for (let count = 0; count < 100; count++) {
       void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
@@ -285,7 +312,7 @@ describe("a client", () => {
       const node = await sim.node("a", { channels: { room: { presence: presence === "on" } } });
       const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
       const clients = ids.map((id) =>
-        new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), {})
+        new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyOf({}))
       );
       const room = node.cluster.channel("room");
       await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
@@ -308,7 +335,7 @@ describe("a client", () => {
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
     const clients = Array.from({ length: 50 }, (_, index) => `client-${index}`)
-      .map((id) => new ClientChannels(serving, undefined, id, node.connect(id), {}));
+      .map((id) => new ClientChannels(serving, undefined, id, node.connect(id), copyOf({})));
     await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
     const mallory = node.connect("mallory");
     for (let count = 0; count < 1_000; count++) {
@@ -372,7 +399,7 @@ describe("a client", () => {
     const node = await sim.node("a");
     const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
     const clients = ids.map((id) =>
-      new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), {})
+      new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyOf({}))
     );
     const room = node.cluster.channel("room");
     await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
@@ -442,7 +469,7 @@ describe("a client", () => {
     await sim.settle(Promise.all(ids.map((id) => node.cluster.channel("room").add(id))));
     const alice = node.connect("alice", 100);
     await sim.settle(
-      new ClientChannels(node.cluster.serving, undefined, "alice", alice, {}).subscribe("room", true),
+      new ClientChannels(node.cluster.serving, undefined, "alice", alice, copyOf({})).subscribe("room", true),
     );
     while (ids.length > 0) {
       for (const id of ids.splice(0, 100)) node.cluster.unregisterConnection(id);
@@ -471,11 +498,17 @@ describe("a client", () => {
     const node = await sim.node("a");
     let checks = 0;
     const authorize = (): boolean => ++checks <= 1_000;
-    const channels = new ClientChannels(node.cluster.serving, authorize, "eve", node.connect("eve"), {});
+    const channels = new ClientChannels(
+      node.cluster.serving,
+      authorize,
+      "eve",
+      node.connect("eve"),
+      copyOf({}),
+    );
     await sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => channels.subscribe(`${index}`))),
     );
-    const renewed = channels.renewed({});
+    const renewed = channels.renewed(copyOf({}));
     await sim.clock.runUntil(() => checks > 1_000);
     expect(checks).toBeLessThan(1_200);
     await sim.settle(renewed);
@@ -487,13 +520,13 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
     const sink = node.connect("eve");
-    const channels = new ClientChannels(node.cluster.serving, () => true, "eve", sink, {});
+    const channels = new ClientChannels(node.cluster.serving, () => true, "eve", sink, copyOf({}));
     await sim.settle(
       Promise.all(Array.from({ length: 200 }, (_, index) => channels.subscribe(`${index}`))),
     );
     const codes: (number | undefined)[] = [];
     for (const length of [16, 16, 17]) {
-      await sim.settle(Promise.all(Array.from({ length }, () => channels.renewed({}))));
+      await sim.settle(Promise.all(Array.from({ length }, () => channels.renewed(copyOf({})))));
       codes.push(sink.closedWith?.code);
     }
     expect(codes).toEqual([undefined, undefined, 1011]);
@@ -639,7 +672,7 @@ describe("a node on which 20,000 channel requests wait", () => {
     const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
     const client = (id: string) => {
       const sink = node.connect(id);
-      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, {});
+      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, copyOf({}));
       const ask = (topic: keyof typeof PAYLOADS, count: number, data = PAYLOADS[topic]("room")) =>
         Promise.all(
           Array.from({ length: count }, () => codeOf(channels.answer(request(TOPIC[topic], data)))),
@@ -707,7 +740,7 @@ describe("a node on which 20,000 channel requests wait", () => {
     for (const name of names(400)) void eve.ask("subscribe", 1, PAYLOADS.subscribe(name));
     const codes: number[] = [];
     eve.sink.close = (code) => void codes.push(code);
-    void eve.channels.renewed({});
+    void eve.channels.renewed(copyOf({}));
     await sim.clock.advance(100);
     // The node closes the socket once and skips the remaining checks. Refusing each channel would block the
     // node.

@@ -264,7 +264,7 @@ test("a client can renew its credentials even if a getter of its old identity ha
   expect(sink.closedWith).toBeUndefined();
 });
 
-test("a connection is not registered if a getter of its identity throws when the socket opens", async () => {
+test("a client connects even if a getter of its identity has begun to throw when the socket opens", async () => {
   await using it = await world();
   const { a } = it;
   let isUpgraded = false;
@@ -277,8 +277,20 @@ test("a connection is not registered if a getter of its identity throws when the
     },
   });
   isUpgraded = true;
-  expect(open).toThrow("Request closed");
-  expect(await it.sim.settle(a.cluster.user("eve").connections())).toEqual([]);
+  open();
+  expect(await it.sim.settle(a.cluster.user("eve").connections())).toHaveLength(1);
+});
+
+test("a client keeps the userId and channels that authenticate returned, even if they change before its socket opens", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const identity = { userId: "eve", channels: { news: {} } };
+  const open = await handshake(a, identity);
+  identity.userId = "ann";
+  Object.assign(identity.channels, { secret: {} });
+  open();
+  expect(await sim.settle(a.cluster.channel("news").members())).toMatchObject([{ userId: "eve" }]);
+  expect(await sim.settle(a.cluster.channel("secret").members())).toEqual([]);
 });
 
 test("acceptor() closes the socket with 1011 if a getter of the identity throws", async () => {

@@ -245,7 +245,7 @@ class World {
   async #accept(socket: FakeSocket): Promise<void> {
     const admission = await this.#identify(new Request(socket.url.replace("ws", "http")));
     if (!admission.admitted || socket.readyState !== 0) return socket.lose(1006);
-    const token = admission.identity as Token;
+    const token = admission.identity.original as Token;
     const connection: Connection = this.#connection = {
       token,
       listed: { ...token.channels },
@@ -258,7 +258,7 @@ class World {
     const renew = async (request: Request): Promise<Admission> => {
       const start = connection.removals.length;
       const renewal = await this.#identify(request);
-      const next = renewal.admitted ? renewal.identity as Token : token;
+      const next = renewal.admitted ? renewal.identity.original as Token : token;
       if (!isOpen() || next.number <= connection.token.number) return renewal;
       const listed = { ...next.channels };
       for (const name of connection.removals.slice(start)) delete listed[name];

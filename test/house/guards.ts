@@ -237,8 +237,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients take over the connections of others with ?id=",
     file: "src/server/admission.ts",
-    guard: "if (serving.dev) return admitted({ connectionId: wished, ownId: true });",
-    instead: "if (wished !== null) return admitted({ connectionId: wished, ownId: true });",
+    guard: "if (serving.dev) return admitted(wished, true, copyOf({}));",
+    instead: "if (wished !== null) return admitted(wished, true, copyOf({}));",
     testFile: "test/server/clients.test.ts",
     testName:
       "a client that chooses its connectionId with ?id= is closed with 4001 if neither `authenticate` nor `dev` is set",
@@ -340,8 +340,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client ends the process with new credentials for which a getter of the identity throws",
     file: "src/server/admission.ts",
-    guard: "return admissionOf(identity, wished, serving);",
-    instead: "return Promise.resolve().then(() => admissionOf(identity, wished, serving));",
+    guard: "return failed(thrown, serving);",
+    instead: "throw thrown;",
     testFile: "test/channel/revocation.test.ts",
     testName: "an identity whose getter throws is refused, in a handshake and in a renewal",
   },
@@ -445,18 +445,18 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "a client stays connected as a user whom the application has signed out",
-    file: "src/server/clients.ts",
-    guard: "identity: { connectionId, userId },",
-    instead: "identity: admission.identity,",
+    file: "src/server/expiry.ts",
+    guard: "admission.identity.userId !== identity.userId",
+    instead: "admission.identity.userId !== identity.original.userId",
     testFile: "test/channel/revocation.test.ts",
     testName:
       "a client cannot renew anonymously after the application has signed it out by changing its identity",
   },
   {
     harm: "a client publishes under the name of another user after the application has changed its identity",
-    file: "src/server/clients.ts",
-    guard: "userId: this.#userId,",
-    instead: "userId: this.#identity.userId,",
+    file: "src/server/client_channels.ts",
+    guard: "identity.userId ?? null",
+    instead: "identity.original.userId ?? null",
     testFile: "test/channel/revocation.test.ts",
     testName: "a client publishes under its first userId even if its identity later names another user",
   },
