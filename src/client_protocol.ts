@@ -62,7 +62,7 @@ import {
 import { cutText } from "./lib/cut_text.ts";
 import { FlotillaError, knownErrorCode, shown } from "./lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "./lib/limits.ts";
-import { utf8Length } from "./lib/utf8_length.ts";
+import { mayBeLonger, utf8Length } from "./lib/utf8_length.ts";
 
 /** The name of the subprotocol. */
 export const SUBPROTOCOL = "flotilla.v1";
@@ -422,9 +422,8 @@ export function encodeLong(bytes: number): Bytes {
 
 /** Returns the `long` frame that announces `data`, or undefined if `data` has at most `bytesMax` bytes. */
 export function announcementOf(data: string | Bytes, bytesMax: number): Bytes | undefined {
-  // Avoids `isLonger()`, after which some texts would have to be measured again. A UTF-16 unit has at most three
-  // bytes in UTF-8.
-  const bytes = typeof data === "string" && data.length * 3 > bytesMax ? utf8Length(data) : data.length;
+  // Avoids `isLonger()`, after which some texts would have to be measured again.
+  const bytes = typeof data === "string" && mayBeLonger(data, bytesMax) ? utf8Length(data) : data.length;
   return bytes > bytesMax ? encodeLong(bytes) : undefined;
 }
 

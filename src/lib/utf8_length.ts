@@ -11,9 +11,16 @@ export function utf8Length(text: string): number {
   return buffer?.byteLength(text) ?? utf8(text).byteLength;
 }
 
+/**
+ * Whether `text` has to be measured to tell if it has more than `bytesMax` bytes. Measuring takes time, and a
+ * UTF-16 unit has at most three bytes in UTF-8.
+ */
+export function mayBeLonger(text: string, bytesMax: number): boolean {
+  return text.length * 3 > bytesMax;
+}
+
 /** Whether `data` has more than `bytesMax` bytes. Strings are measured in UTF-8. */
 export function isLonger(data: string | Uint8Array, bytesMax: number): boolean {
   if (data.length > bytesMax) return true;
-  // Measuring a text takes time, and a UTF-16 unit has at most three bytes in UTF-8.
-  return typeof data === "string" && data.length * 3 > bytesMax && utf8Length(data) > bytesMax;
+  return typeof data === "string" && mayBeLonger(data, bytesMax) && utf8Length(data) > bytesMax;
 }

@@ -4,7 +4,7 @@ import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
 import type { Deadline } from "../lib/deadlines.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Outcome } from "../lib/outcome.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { mayBeLonger, utf8Length } from "../lib/utf8_length.ts";
 import type { Wants } from "./contract.ts";
 
 /** A message as seen by the node that delivers it to the client. */
@@ -110,9 +110,7 @@ export class Delivery implements Message {
   }
 
   isLongerThan(bytesMax: number): boolean {
-    // A UTF-16 code unit takes at most three bytes of UTF-8. If the text fits even in that worst case, there
-    // is no need to count its bytes.
-    if (this.#payload === undefined && (this.#text ?? "").length * 3 <= bytesMax) return false;
+    if (this.#payload === undefined && !mayBeLonger(this.#text ?? "", bytesMax)) return false;
     return this.bytes > bytesMax;
   }
 
