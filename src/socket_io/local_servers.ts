@@ -195,7 +195,7 @@ export class LocalServers<Message> {
     const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
       // A node whose handler failed has logged the error, and may have handled all events.
       const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
-      this.#logFailures("events of Socket.IO for other servers were lost", others);
+      this.#logFailures("other Socket.IO servers may have missed events", others);
     });
     this.track(delivery);
   }

@@ -593,7 +593,7 @@ describe("nodes", () => {
       await new Promise((resolve) => setImmediate(resolve));
     }
     await until("the other node has everything", () => heard[0]?.length === count, 15_000);
-    expect(warnings).toContain("events of Socket.IO for other servers were lost");
+    expect(warnings).toContain("other Socket.IO servers may have missed events");
     servers.hub.heal();
     await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
   });
