@@ -20,6 +20,13 @@ type Action = ChannelAccess["action"];
 
 export type OnRefused = (error: unknown) => void;
 
+/** A client's permission checks in one channel that wait for an answer. */
+interface WaitingChecks {
+  count: number;
+  /** Incremented whenever the client's rights in the channel are revoked. */
+  revocations: number;
+}
+
 /** Checks one client's channel permissions. Calls `authorize` and caches the rights that it grants. */
 export class ClientRights {
   readonly #serving: Serving;
@@ -31,8 +38,8 @@ export class ClientRights {
   /** How many of the cached rights are counted in the node's `rightsBudget`. */
   #budgeted = 0;
   #hasEnded = false;
-  /** Incremented whenever rights are revoked. */
-  #revocations = 0;
+  /** By channel. The cache cannot show whether an answer is stale, because it may evict a pending right. */
+  readonly #waiting = new Map<string, WaitingChecks>();
   /** How many times the client has sent new credentials. */
   #renewals = 0;
   /**
@@ -59,7 +66,8 @@ export class ClientRights {
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     if (this.#given.has(channel)) this.#given.set(channel, undefined);
-    this.#revocations++;
+    const waiting = this.#waiting.get(channel);
+    if (waiting !== undefined) waiting.revocations++;
     for (const action of ["subscribe", "publish", "presence"] as const) {
       this.#rights.delete(keyOf(action, channel));
     }
@@ -83,7 +91,6 @@ export class ClientRights {
     this.#renewals++;
     this.#rights.clear();
     this.#trim();
-    this.#revocations++;
     this.#given = givenBy(identity);
     for (const channel of removed) {
       if (earlier.has(channel)) this.revoke(channel);
@@ -111,15 +118,16 @@ export class ClientRights {
     for (let staleAnswers = 0;;) {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
-      const revocations = this.#revocations;
+      const waiting = this.#startWaiting(channel);
+      const { revocations } = waiting;
       const renewals = this.#renewals;
       const right = this.#rights.get(key) ?? this.#ask(action, channel);
       this.#rights.set(key, right);
       this.#trim();
       try {
         const granted = await right;
-        // If any right was revoked during the wait, `granted` may be stale, so the loop checks again.
-        if (this.#revocations === revocations) return granted;
+        // After a revocation or a renewal during the wait, `granted` is stale, so the loop checks again.
+        if (waiting.revocations === revocations && this.#renewals === renewals) return granted;
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#rights.delete(key);
         this.#trim();
@@ -127,11 +135,12 @@ export class ClientRights {
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) refuse(thrown);
+      } finally {
+        if (--waiting.count === 0) this.#waiting.delete(channel);
       }
       // Concurrent checks share one call of `authorize`, and each of them counts its stale answer. If only the
       // calling check counted it, every further check would add `STALE_ANSWERS_MAX` calls.
-      const wasRemoved = this.#renewals === renewals && this.#rights.get(key) !== right;
-      if (wasRemoved && ++staleAnswers >= STALE_ANSWERS_MAX) {
+      if (this.#renewals === renewals && ++staleAnswers >= STALE_ANSWERS_MAX) {
         const cause = new Error(`remove() has made ${STALE_ANSWERS_MAX} answers stale`);
         refuse(this.#failure(action, channel, cause));
       }
@@ -142,6 +151,13 @@ export class ClientRights {
         refuse(this.#failure(action, channel, cause));
       }
     }
+  }
+
+  #startWaiting(channel: string): WaitingChecks {
+    const waiting = this.#waiting.get(channel) ?? { count: 0, revocations: 0 };
+    this.#waiting.set(channel, waiting);
+    waiting.count++;
+    return waiting;
   }
 
   /** Counts the cached rights in the node's budget, and drops the oldest ones that do not fit. */

@@ -202,6 +202,19 @@ describe("a client", () => {
     expect([answered, asked.length]).toEqual([5_000, 5_000]);
   });
 
+  test("removals from another channel do not fail a client's requests if the cache of `authorize` results overflows", async () => {
+    let calls = 0;
+    await using it = await world(() => sleep(it.node.clock, 10).then(() => ++calls > 0));
+    const { rightsBudget } = it.node.cluster.serving.channels;
+    rightsBudget.add(rightsBudget.bytesMax); // The client can now cache only 64 rights.
+    const codes = Promise.all(Array.from({ length: 65 }, (_, n) => codeOf(it.channels.subscribe(`${n}`))));
+    for (let removal = 0; removal < 30; removal++) {
+      await it.sim.clock.advance(5);
+      it.channels.removedFrom("other", "application");
+    }
+    expect([new Set(await it.sim.settle(codes)), calls]).toEqual([new Set(["resolved"]), 65]);
+  });
+
   test("a client cannot bypass authorize with a channel name that is not a string", async () => {
     await using it = await world(({ name }) => name !== "secret");
     expect(await codeOf(it.request(TOPIC.subscribe, { channel: ["secret"] }))).toBe("invalid-option");
