@@ -31,7 +31,6 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
-  copyOf,
   infoOf,
   type Member,
   type MemberOptions,
@@ -40,6 +39,7 @@ import {
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
+import { PresenceListeners } from "./presence_listeners.ts";
 import { RecentCloses } from "./recent_closes.ts";
 import { RequestLoad } from "./request_load.ts";
 import { UserCloser } from "./user_closer.ts";
@@ -97,6 +97,7 @@ export class Channels {
   readonly #userCloser: UserCloser;
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
+  readonly #presenceListeners: PresenceListeners;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
   readonly #subscriptionJobs: PacedJobs;
@@ -116,6 +117,7 @@ export class Channels {
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
+    this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(
       clock,
       (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed),
@@ -525,16 +527,8 @@ export class Channels {
 
   #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
     if (event === "join" || event === "leave") {
-      // Call the listener through an `Emitter`, which logs its exceptions and rejected promises.
-      const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
-      const off = events.on(event, listener as unknown as (member: Member) => void);
-      const unwatch = this.#presenceOf(name).watch((kind, member) => {
-        if (kind === event) queueMicrotask(() => events.emit(event, copyOf(member)));
-      });
-      return () => {
-        off();
-        unwatch();
-      };
+      const call = listener as unknown as (member: Member) => void;
+      return this.#presenceListeners.on(name, this.#presenceOf(name), event, call);
     }
     if (event !== "message") {
       const rule = 'the events are "message", "join" and "leave"';

@@ -138,6 +138,9 @@ export interface Channel {
    * Calls `listener` when a member joins or leaves. A user with several connections joins once and leaves once.
    * Listeners run in a microtask after the change, in the order of the events.
    * Throws `unsupported` unless the channel has `presence` enabled.
+   *
+   * When a node dies, all its members leave at once, and the calls of the listeners are not spread over time.
+   * So do not add one listener per client in a large channel: millions of calls block this node for seconds.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
 }

@@ -945,6 +945,23 @@ describe("members", () => {
     expect(events).toEqual(["join", "leave"]);
   });
 
+  test("the memory for a waiting `join` event does not grow with the number of listeners", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    a.connect("alice");
+    let [calls, microtasks] = [0, 0];
+    for (let count = 0; count < 1_000; count++) room.on("join", () => void calls++);
+    const original = globalThis.queueMicrotask;
+    globalThis.queueMicrotask = (task) => {
+      microtasks++;
+      original(task);
+    };
+    await sim.settle(room.add("alice")).finally(() => globalThis.queueMicrotask = original);
+    expect(calls).toBe(1_000);
+    expect(microtasks).toBeLessThan(100);
+  });
+
   test("the error of an async `join` or `leave` listener is logged, and does not end the process", async () => {
     const failed: unknown[] = [];
     await using it = await world({

@@ -1,0 +1,58 @@
+import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import type { Logger } from "../lib/logger.ts";
+import type { ChannelPresence } from "./audiences.ts";
+import { copyOf, type Member } from "./contract.ts";
+
+type PresenceEvent = "join" | "leave";
+type Listener = (event: PresenceEvent, member: Member) => void;
+
+interface Group {
+  readonly listeners: Set<Listener>;
+  /** A copy of `listeners`, which the events share until a listener is added. */
+  copy: Listener[] | undefined;
+  readonly unwatch: Unsubscribe;
+}
+
+/**
+ * Calls the application's `join` and `leave` listeners. All listeners of a channel share one microtask for each
+ * event. If each had its own, thousands of listeners would take gigabytes when a node with many members dies.
+ */
+export class PresenceListeners {
+  readonly #logger: Logger;
+  /** By channel. */
+  readonly #groups = new Map<string, Group>();
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  on(
+    name: string,
+    presence: ChannelPresence,
+    event: PresenceEvent,
+    call: (member: Member) => void,
+  ): Unsubscribe {
+    // Calls the listener through an `Emitter`, which logs its exceptions and rejected promises.
+    const events = new Emitter<Record<PresenceEvent, Member>>(this.#logger);
+    const off = events.on(event, call);
+    const listener: Listener = (kind, member) => void (kind === event && events.emit(event, copyOf(member)));
+    const group: Group = this.#groups.get(name) ?? {
+      listeners: new Set(),
+      copy: undefined,
+      unwatch: presence.watch((kind, member) => {
+        const listeners = group.copy ??= [...group.listeners];
+        queueMicrotask(() => listeners.forEach((each) => each(kind, member)));
+      }),
+    };
+    this.#groups.set(name, group);
+    group.listeners.add(listener);
+    group.copy = undefined;
+    return () => {
+      off();
+      group.copy = undefined;
+      if (!group.listeners.delete(listener) || group.listeners.size > 0) return;
+      group.unwatch();
+      this.#groups.delete(name);
+    };
+  }
+}
