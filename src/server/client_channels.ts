@@ -47,7 +47,7 @@ interface Wish {
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
   hadInfo: boolean;
-  /** Set while a subscribe request waits for `authorize`. Resolves when the request is granted or refused. */
+  /** Set while the latest subscribe request waits for `authorize`. Resolves when it is granted or refused. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
@@ -254,6 +254,8 @@ export class ClientChannels {
     const checkRight = async (): Promise<void> => {
       if (!this.#hasEnded) await this.#rights.check("presence", channel);
     };
+    // If the list overtook a request for presence events, the client would miss the changes in between.
+    await this.#subscribed.get(channel)?.decision?.promise;
     // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
     // is checked again before it is answered.
     await checkRight();
@@ -299,7 +301,7 @@ export class ClientChannels {
     wish.presence ||= presence;
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
-    wish.decision ??= Promise.withResolvers();
+    wish.decision = Promise.withResolvers();
     const undo = (): void => {
       if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
     };
@@ -319,13 +321,13 @@ export class ClientChannels {
 
   /** Checks the client's rights, and then subscribes it. For `onRefused`, see `ClientRights.check`. */
   async #enter(channel: string, wish: Wish, onRefused: OnRefused): Promise<void> {
-    const { presence } = wish;
+    const { presence, decision } = wish;
     try {
       wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
       if (presence) await this.#rights.check("presence", channel, onRefused);
     } finally {
-      wish.decision?.resolve();
-      wish.decision = undefined;
+      decision?.resolve();
+      if (wish.decision === decision) wish.decision = undefined;
     }
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;

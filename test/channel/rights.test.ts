@@ -152,6 +152,23 @@ describe("a client", () => {
     expect(it.sink.received).toEqual(received);
   });
 
+  // The SDK sends the second subscribe request when the application adds its first `join` listener.
+  test("a member list does not overtake an earlier request for presence events, so that no `join` is lost", async () => {
+    await using it = await world(({ action }) =>
+      sleep(it.node.clock, action === "subscribe" ? 20 : 1).then(() => true)
+    );
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    void it.channels.renewed({});
+    void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
+    const list = it.request(TOPIC.members, "room:1");
+    await it.sim.clock.advance(10);
+    it.node.connect("bob");
+    await it.sim.settle(it.node.cluster.channel("room:1").add("bob"));
+    await it.sim.clock.advance(100);
+    expect(it.sink.received).toEqual([]);
+    expect(await list).toContain("bob");
+  });
+
   test("a subscribe request that fails late does not cancel the subscription made by a newer request", async () => {
     const answers = [new Promise<boolean>(() => {})];
     await using it = await world(() => answers.shift() ?? true);
