@@ -41,6 +41,8 @@ export interface ChannelPresence {
   members(): Member[];
   /** See `Presence.countOf`. */
   count(): number;
+  /** See `Presence.watchCostOf`. */
+  watchCost(): number;
   watch(listener: (event: "join" | "leave", member: Member) => void): Unsubscribe;
 }
 
@@ -202,6 +204,7 @@ export class Audiences {
     return {
       members: () => this.#presence.members(channel),
       count: () => this.#presence.countOf(channel),
+      watchCost: () => this.#presence.watchCostOf(channel),
       watch: (listener) => this.#presence.watch(channel, listener),
     };
   }

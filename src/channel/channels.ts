@@ -53,6 +53,8 @@ const TURN_SUBSCRIPTIONS = 100;
 const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
+/** How many members the channels that `paceWatch()` admits in one turn may have in total. */
+const TURN_WATCHED_MEMBERS = 10_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -102,6 +104,7 @@ export class Channels {
   readonly #memberLists: MemberLists;
   readonly #subscriptionJobs: PacedJobs;
   readonly #openJobs: PacedJobs;
+  readonly #watchJobs: PacedJobs;
   readonly #closeJobs: PacedJobs;
   /**
    * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
@@ -125,6 +128,7 @@ export class Channels {
     );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
+    this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
     this.#publisher = new Publisher({
       links,
@@ -352,6 +356,15 @@ export class Channels {
    */
   paceOpen(subscriptions: number): Promise<void> {
     return this.#openJobs.spend(subscriptions);
+  }
+
+  /**
+   * Resolves when a client may subscribe to the `join` and `leave` events of a channel, usually at once. For a
+   * channel's first watcher, the node reads all members, so many such subscriptions are spread over turns.
+   */
+  async paceWatch(name: string): Promise<void> {
+    const cost = (): number => this.#audiences.presenceOf(name)?.watchCost() ?? 0;
+    if (cost() > 0) await this.#watchJobs.call(() => ({ result: undefined, cost: cost() }));
   }
 
   /**

@@ -109,6 +109,11 @@ export class Presence {
     return (ids instanceof Set ? ids.size : ids.length) + this.#gracePeriods.countOf(channel);
   }
 
+  /** Returns the cost of `watch()`, in the unit of `countOf()`. Only a channel's first listener has a cost. */
+  watchCostOf(channel: string): number {
+    return this.#watches.has(channel) ? 0 : this.countOf(channel);
+  }
+
   #connected(channel: string): Member[] {
     const attendance = this.#watches.get(channel)?.attendance;
     const members: Member[] = [];

@@ -81,6 +81,8 @@ export class ClientChannels {
   #openWeight = 0;
   /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
   #pacedJobs = 0;
+  /** Resolves when the latest call of `#paceWatch()` has finished. */
+  #lastWatch: Promise<void> | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -324,7 +326,10 @@ export class ClientChannels {
     const { presence, decision } = wish;
     try {
       wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
-      if (presence) await this.#rights.check("presence", channel, onRefused);
+      if (presence) {
+        await this.#rights.check("presence", channel, onRefused);
+        await this.#paceWatch(channel, wish);
+      }
     } finally {
       decision?.resolve();
       if (wish.decision === decision) wish.decision = undefined;
@@ -336,6 +341,15 @@ export class ClientChannels {
     const { info = wish.hadInfo ? null : undefined } = wish;
     wish.hadInfo = wish.info !== undefined;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
+  }
+
+  /** See `Channels.paceWatch`. Each client has only one call in the node's queue, so that clients take turns. */
+  #paceWatch(channel: string, wish: Wish): Promise<void> {
+    const pace = async (): Promise<void> => {
+      const isWanted = !this.#hasEnded && this.#subscribed.get(channel) === wish;
+      if (isWanted) await this.#serving.channels.paceWatch(channel);
+    };
+    return this.#lastWatch = this.#lastWatch?.then(pace) ?? pace();
   }
 
   #unsubscribe(channel: string): void {

@@ -83,6 +83,7 @@ export interface Serving {
     | "subscribe"
     | "paceSubscriptions"
     | "paceOpen"
+    | "paceWatch"
     | "paceClose"
     | "unsubscribe"
     | "revoke"

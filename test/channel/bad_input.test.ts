@@ -483,6 +483,29 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("if a client watches many large channels at once, a node reads their members over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { "*": { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const { serving } = node.cluster;
+    const rooms = Array.from({ length: 24 }, (_, index) => node.cluster.channel(`${index}`));
+    for (let index = 0; index < 500; index++) {
+      node.connect(`${index}`);
+      await Promise.all(rooms.map((room) => room.add(`${index}`)));
+    }
+    const subscribed: string[] = [];
+    const watch = (id: string, names: string[]): Promise<unknown> => {
+      const channels = new ClientChannels(serving, undefined, id, node.connect(id), {});
+      return Promise.all(names.map((name) => channels.subscribe(name, true).then(() => subscribed.push(id))));
+    };
+    const eve = watch("eve", rooms.slice(1).map(({ name }) => name));
+    await sim.clock.runUntil(() => subscribed.length > 0);
+    expect(subscribed.length).toBe(20);
+    await sim.settle(Promise.all([eve, watch("alice", ["0"])]));
+    expect(subscribed.slice(22)).toEqual(["eve", "eve"]);
+    await sim.stop();
+  });
+
   test("a client that renews its credentials faster than the node checks its channels is closed with 1011", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");

@@ -596,6 +596,15 @@ const PROTECTIONS: readonly Guard[] = [
       "if clients whose identities list 1,000 channels connect at once, a node admits them over several turns",
   },
   {
+    harm: "a client blocks a node by asking for the presence events of many large channels",
+    file: "src/server/client_channels.ts",
+    guard: "await this.#paceWatch(channel, wish);",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "if a client watches many large channels at once, a node reads their members over several turns",
+  },
+  {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield before - count();",

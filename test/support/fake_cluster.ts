@@ -128,6 +128,7 @@ export class FakeCluster implements ServedCluster {
         subscribe: withoutChannels,
         paceSubscriptions: withoutChannels,
         paceOpen: () => Promise.resolve(),
+        paceWatch: () => Promise.resolve(),
         paceClose: (_connectionId, unregister) => unregister(),
         unsubscribe: () => false,
         revoke: withoutChannels,
