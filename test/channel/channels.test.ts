@@ -408,6 +408,13 @@ describe("channels", () => {
     expect(await codeOf(sim.settle(a.cluster.channel("news").add("nobody")))).toBe("not-found");
   });
 
+  test("publish() rejects with `invalid-option` if it gets a connectionId in place of its options", async () => {
+    await using it = await world();
+    for (const audience of [it.a.cluster.channel("news"), it.a.cluster.user("ann")]) {
+      expect(await codeOf(it.sim.settle(audience.publish("hi", "alice" as never)))).toBe("invalid-option");
+    }
+  });
+
   test("add() and remove() reject with `invalid-option` if the connectionId is not a string", async () => {
     await using it = await world();
     const news = it.a.cluster.channel("news");
