@@ -392,8 +392,16 @@ export class ClientChannels {
       if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, "authorize failed");
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
-    // Other errors, such as a closed connection, leave no subscription that would have to end.
-    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch(() => {});
+    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch((thrown) => {
+      // Other errors leave no subscription that would have to end. No request waits for an answer, so only the
+      // log can show that the client is in too many channels.
+      if (!hasCode(thrown, "backpressure")) return;
+      this.#serving.logger.error("cannot subscribe a client to a channel of its renewed identity", {
+        connectionId: this.#connectionId,
+        channel,
+        reason: reasonOf(thrown),
+      });
+    });
   }
 
   /**

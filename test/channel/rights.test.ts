@@ -333,6 +333,16 @@ describe("new credentials", () => {
     expect(await it.members("new")).toEqual(["alice"]);
   });
 
+  test("a node logs an error if renewed credentials list a channel that exceeds the client's channel limit", async () => {
+    await using it = await world(() => true);
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    await it.sim.settle(it.channels.renewed({ channels: { new: {} } }));
+    expect(await it.members("new")).toEqual([]);
+    expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
+  });
+
   test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
