@@ -147,7 +147,7 @@ export class Channels {
     });
     this.#userCloser = new UserCloser(context, this.#audiences, this.recentCloses);
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
-      members: (args) => this.#memberLists.page(args as PageQuery),
+      members: (args) => this.#memberLists.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
     this.#memberLists = new MemberLists(context, this.#audiences, this.#listRequests, this.#feeds);

@@ -14,10 +14,15 @@ const PAGE_MEMBERS = 1_000;
 /** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
 /**
- * How many members the node copies for the application before it yields to the event loop. If a `leave` listener
- * calls `members()`, the death of a node causes thousands of calls at once.
+ * How many members the node copies for the application, or into pages, before it yields to the event loop. If a
+ * `leave` listener calls `members()`, the death of a node causes thousands of calls at once.
  */
 const TURN_MEMBERS = 10_000;
+/**
+ * A query that has waited this long is refused, in ms. If it timed out instead, the caller would omit this node's
+ * members and ask again, and the queue could grow without limit.
+ */
+const QUERY_WAIT_MS_MAX = 2_000;
 /**
  * The maximum number of members in all lists that wait to be copied. Copying them takes 5 to 13 seconds if their
  * `info` is small, and up to 30 seconds with 1 KiB each. An `authorize` that calls `members()` may then time out.
@@ -45,6 +50,8 @@ interface Page {
  */
 export class MemberLists {
   readonly #nodeId: string;
+  readonly #clock: Clock;
+  readonly #pages: PacedJobs;
   readonly #encodings: PacedJobs;
   readonly #copies: PacedJobs;
   readonly #joined: Joined;
@@ -66,6 +73,8 @@ export class MemberLists {
     feeds: Feeds,
   ) {
     this.#nodeId = links.nodeId;
+    this.#clock = clock;
+    this.#pages = new PacedJobs(clock, TURN_MEMBERS);
     this.#encodings = new PacedJobs(clock, TURN_CHARACTERS);
     this.#copies = new PacedJobs(clock, TURN_MEMBERS);
     this.#joined = joined;
@@ -165,10 +174,28 @@ export class MemberLists {
       }
     };
     await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(skipUnreachable)));
+    // Rejects if this node has stopped while its own page was waiting.
+    await this.#joined();
     return [...members.values()];
   }
 
-  /** Answers a query with one page of the members that are connected to this node. */
+  /**
+   * Answers a query with one page. A burst of queries is spread over turns of the event loop, because one client
+   * of each node can ask for the members of all channels at once.
+   */
+  answer(query: PageQuery): Promise<Page> {
+    const deadline = this.#clock.now() + QUERY_WAIT_MS_MAX;
+    return this.#pages.call(() => {
+      if (this.#clock.now() > deadline) {
+        const why = `too many queries are waiting on node ${shown(this.#nodeId)}`;
+        throw new FlotillaError("backpressure", `cannot list the members: ${why}; try again later`);
+      }
+      const page = this.page(query);
+      return { result: page, cost: page.members.length };
+    });
+  }
+
+  /** Returns one page of the members that are connected to this node. */
   page({ audience, after }: PageQuery): Page {
     const members: Member[] = [];
     let last = 0;

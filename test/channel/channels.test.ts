@@ -1129,6 +1129,28 @@ describe("members", () => {
     expect(await Promise.all(calls)).toHaveLength(10);
   });
 
+  test("a node answers queries for members over several turns, and refuses those that have waited for two seconds", async () => {
+    const sim = new SimCluster(7);
+    const a = await sim.node("a");
+    await sim.clock.runUntil(() => a.cluster.ready);
+    const rooms = Array.from({ length: 24 }, (_, index) => a.cluster.channel(`${index}`));
+    for (let index = 0; index < 500; index++) {
+      a.connect(`${index}`);
+      await Promise.all(rooms.map((room) => room.add(`${index}`)));
+    }
+    a.clock.pause(); // The next turn begins late.
+    const codes = Promise.all(rooms.map((room) => codeOf(room.members())));
+    await sim.clock.advance(2_001);
+    a.clock.resume();
+    expect(await sim.settle(codes)).toEqual([
+      ...Array(20).fill("resolved"),
+      ...Array(4).fill("backpressure"),
+    ]);
+    const lists = await sim.settle(Promise.all(rooms.map((room) => room.members())));
+    expect(lists.flat().length).toBe(12_000);
+    await sim.stop();
+  });
+
   test("members() of a quiet channel does not wait for a burst of calls in another channel", async () => {
     const clock = new SimClock();
     let copied = 0;

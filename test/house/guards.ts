@@ -605,6 +605,15 @@ const PROTECTIONS: readonly Guard[] = [
       "if a client watches many large channels at once, a node reads their members over several turns",
   },
   {
+    harm: "clients block another node by asking for the members of many large channels",
+    file: "src/channel/member_lists.ts",
+    guard: "cost: page.members.length",
+    instead: "cost: 0",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "a node answers queries for members over several turns, and refuses those that have waited for two seconds",
+  },
+  {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield before - count();",
