@@ -9,7 +9,7 @@ import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
@@ -56,6 +56,11 @@ const TURN_LEAVES = 10_000;
 const TURN_JOINS = 10_000;
 /** How many members the channels that `paceWatch()` admits in one turn may have in total. */
 const TURN_WATCHED_MEMBERS = 10_000;
+/**
+ * The shortest time between two rounds of `missed` frames, in ms. A node that was cut off reconnects to all its
+ * peers at once, and each frame makes a client reload the state of all its channels.
+ */
+const MISSED_PAUSE_MS = 1_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -112,6 +117,8 @@ export class Channels {
    * node sends its client a `missed` frame.
    */
   readonly #lagging = new Set<Outbox>();
+  /** Set for `MISSED_PAUSE_MS` after a round of `missed` frames. `isDue` says that another round must follow. */
+  #missedPause: { readonly timer: Timer; isDue: boolean } | undefined;
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
@@ -181,6 +188,7 @@ export class Channels {
 
   /** Cancels all timers. Must be called after all sessions with other nodes have ended. */
   end(): void {
+    this.#missedPause?.timer.cancel();
     this.#feeds.stop();
     this.#audiences.stop();
   }
@@ -516,6 +524,13 @@ export class Channels {
 
   /** Notifies every SDK client with a channel subscription that it may have missed publications. */
   #reportMissed(): void {
+    if (this.#missedPause !== undefined) return void (this.#missedPause.isDue = true);
+    const timer = this.#context.clock.timer(MISSED_PAUSE_MS, () => {
+      const isDue = this.#missedPause?.isDue;
+      this.#missedPause = undefined;
+      if (isDue) this.#reportMissed();
+    });
+    this.#missedPause = { timer, isDue: false };
     const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
       const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);

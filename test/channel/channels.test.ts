@@ -1760,6 +1760,20 @@ describe("a node that does not answer", () => {
     expect(missed(bob.received)).toBe(0);
   });
 
+  test("if a node reconnects to many peers at once, its SDK clients get only two `missed` frames", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    for (const nodeId of ["d", "e"]) await sim.node(nodeId);
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    a.clock.pause();
+    await sim.clock.advance(7_000);
+    a.clock.resume();
+    await sim.whole();
+    await sim.clock.advance(3_000);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed, KIND.missed]);
+  });
+
   test.each([["a", "b"], ["b", "a"]])(
     "if only one node has timed the other out, no publication is lost once both are up again (%s to %s)",
     async (from, to) => {
