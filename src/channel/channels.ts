@@ -9,12 +9,13 @@ import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
+import { checkObject } from "../lib/option_rules.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
@@ -31,7 +32,6 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
-  copyOf,
   infoOf,
   type Member,
   type MemberOptions,
@@ -40,6 +40,7 @@ import {
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists, type PageQuery } from "./member_lists.ts";
+import { PresenceListeners } from "./presence_listeners.ts";
 import { RecentCloses } from "./recent_closes.ts";
 import { RequestLoad } from "./request_load.ts";
 import { UserCloser } from "./user_closer.ts";
@@ -53,6 +54,13 @@ const TURN_SUBSCRIPTIONS = 100;
 const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
+/** How many members the channels that `paceWatch()` admits in one turn may have in total. */
+const TURN_WATCHED_MEMBERS = 10_000;
+/**
+ * The shortest time between two rounds of `missed` frames, in ms. A node that was cut off reconnects to all its
+ * peers at once, and each frame makes a client reload the state of all its channels.
+ */
+const MISSED_PAUSE_MS = 1_000;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -97,16 +105,20 @@ export class Channels {
   readonly #userCloser: UserCloser;
   /** The in-process listeners for channel messages, keyed by audience. */
   readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
+  readonly #presenceListeners: PresenceListeners;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
   readonly #subscriptionJobs: PacedJobs;
   readonly #openJobs: PacedJobs;
+  readonly #watchJobs: PacedJobs;
   readonly #closeJobs: PacedJobs;
   /**
    * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
    * node sends its client a `missed` frame.
    */
   readonly #lagging = new Set<Outbox>();
+  /** Set for `MISSED_PAUSE_MS` after a round of `missed` frames. `isDue` says that another round must follow. */
+  #missedPause: { readonly timer: Timer; isDue: boolean } | undefined;
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
@@ -116,6 +128,7 @@ export class Channels {
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
+    this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(
       clock,
       (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed),
@@ -123,6 +136,7 @@ export class Channels {
     );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
+    this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
     this.#publisher = new Publisher({
       links,
@@ -140,7 +154,7 @@ export class Channels {
     });
     this.#userCloser = new UserCloser(context, this.#audiences, this.recentCloses);
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
-      members: (args) => this.#memberLists.page(args as PageQuery),
+      members: (args) => this.#memberLists.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
     this.#memberLists = new MemberLists(context, this.#audiences, this.#listRequests, this.#feeds);
@@ -174,6 +188,7 @@ export class Channels {
 
   /** Cancels all timers. Must be called after all sessions with other nodes have ended. */
   end(): void {
+    this.#missedPause?.timer.cancel();
     this.#feeds.stop();
     this.#audiences.stop();
   }
@@ -217,7 +232,8 @@ export class Channels {
     data: string | Uint8Array,
     options: ChannelPublishOptions,
   ): Promise<Published> {
-    const { except, ...rest } = options ?? {};
+    checkObject(options);
+    const { except, ...rest } = options;
     if (except !== undefined && !isConnectionId(except)) {
       throw new FlotillaError(
         "invalid-option",
@@ -350,6 +366,15 @@ export class Channels {
    */
   paceOpen(subscriptions: number): Promise<void> {
     return this.#openJobs.spend(subscriptions);
+  }
+
+  /**
+   * Resolves when a client may subscribe to the `join` and `leave` events of a channel, usually at once. For a
+   * channel's first watcher, the node reads all members, so many such subscriptions are spread over turns.
+   */
+  async paceWatch(name: string): Promise<void> {
+    const cost = (): number => this.#audiences.presenceOf(name)?.watchCost() ?? 0;
+    if (cost() > 0) await this.#watchJobs.call(() => ({ result: undefined, cost: cost() }));
   }
 
   /**
@@ -499,6 +524,13 @@ export class Channels {
 
   /** Notifies every SDK client with a channel subscription that it may have missed publications. */
   #reportMissed(): void {
+    if (this.#missedPause !== undefined) return void (this.#missedPause.isDue = true);
+    const timer = this.#context.clock.timer(MISSED_PAUSE_MS, () => {
+      const isDue = this.#missedPause?.isDue;
+      this.#missedPause = undefined;
+      if (isDue) this.#reportMissed();
+    });
+    this.#missedPause = { timer, isDue: false };
     const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
       const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
@@ -525,16 +557,8 @@ export class Channels {
 
   #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
     if (event === "join" || event === "leave") {
-      // Call the listener through an `Emitter`, which logs its exceptions and rejected promises.
-      const events = new Emitter<Record<typeof event, Member>>(this.#context.logger);
-      const off = events.on(event, listener as unknown as (member: Member) => void);
-      const unwatch = this.#presenceOf(name).watch((kind, member) => {
-        if (kind === event) queueMicrotask(() => events.emit(event, copyOf(member)));
-      });
-      return () => {
-        off();
-        unwatch();
-      };
+      const call = listener as unknown as (member: Member) => void;
+      return this.#presenceListeners.on(name, this.#presenceOf(name), event, call);
     }
     if (event !== "message") {
       const rule = 'the events are "message", "join" and "leave"';

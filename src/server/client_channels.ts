@@ -48,7 +48,7 @@ interface Wish {
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
   hadInfo: boolean;
-  /** Set while a subscribe request waits for `authorize`. Resolves when the request is granted or refused. */
+  /** Set while the latest subscribe request waits for `authorize`. Resolves when it is granted or refused. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
@@ -82,6 +82,8 @@ export class ClientChannels {
   #openWeight = 0;
   /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
   #pacedJobs = 0;
+  /** Resolves when the latest call of `#paceWatch()` has finished. */
+  #lastWatch: Promise<void> | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -253,6 +255,8 @@ export class ClientChannels {
     const checkRight = async (): Promise<void> => {
       if (!this.#hasEnded) await this.#rights.check("presence", channel);
     };
+    // If the list overtook a request for presence events, the client would miss the changes in between.
+    await this.#subscribed.get(channel)?.decision?.promise;
     // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
     // is checked again before it is answered.
     await checkRight();
@@ -298,7 +302,7 @@ export class ClientChannels {
     wish.presence ||= presence;
     const pause = this.#leaves?.pauseFor(channel);
     if (pause !== undefined) await pause;
-    wish.decision ??= Promise.withResolvers();
+    wish.decision = Promise.withResolvers();
     const undo = (): void => {
       if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
     };
@@ -318,13 +322,16 @@ export class ClientChannels {
 
   /** Checks the client's rights, and then subscribes it. For `onRefused`, see `ClientRights.check`. */
   async #enter(channel: string, wish: Wish, onRefused: OnRefused): Promise<void> {
-    const { presence } = wish;
+    const { presence, decision } = wish;
     try {
       wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
-      if (presence) await this.#rights.check("presence", channel, onRefused);
+      if (presence) {
+        await this.#rights.check("presence", channel, onRefused);
+        await this.#paceWatch(channel, wish);
+      }
     } finally {
-      wish.decision?.resolve();
-      wish.decision = undefined;
+      decision?.resolve();
+      if (wish.decision === decision) wish.decision = undefined;
     }
     // The client may have unsubscribed, or been removed, while `authorize` was deciding.
     if (this.#subscribed.get(channel) !== wish) return;
@@ -333,6 +340,15 @@ export class ClientChannels {
     const { info = wish.hadInfo ? null : undefined } = wish;
     wish.hadInfo = wish.info !== undefined;
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
+  }
+
+  /** See `Channels.paceWatch`. Each client has only one call in the node's queue, so that clients take turns. */
+  #paceWatch(channel: string, wish: Wish): Promise<void> {
+    const pace = async (): Promise<void> => {
+      const isWanted = !this.#hasEnded && this.#subscribed.get(channel) === wish;
+      if (isWanted) await this.#serving.channels.paceWatch(channel);
+    };
+    return this.#lastWatch = this.#lastWatch?.then(pace) ?? pace();
   }
 
   #unsubscribe(channel: string): void {
@@ -375,8 +391,16 @@ export class ClientChannels {
       if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, "authorize failed");
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
-    // Other errors, such as a closed connection, leave no subscription that would have to end.
-    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch(() => {});
+    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch((thrown) => {
+      // Other errors leave no subscription that would have to end. No request waits for an answer, so only the
+      // log can show that the client is in too many channels.
+      if (!hasCode(thrown, "backpressure")) return;
+      this.#serving.logger.error("cannot subscribe a client to a channel of its renewed identity", {
+        connectionId: this.#connectionId,
+        channel,
+        reason: reasonOf(thrown),
+      });
+    });
   }
 
   /**

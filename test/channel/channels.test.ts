@@ -408,6 +408,13 @@ describe("channels", () => {
     expect(await codeOf(sim.settle(a.cluster.channel("news").add("nobody")))).toBe("not-found");
   });
 
+  test("publish() rejects with `invalid-option` if it gets a connectionId in place of its options", async () => {
+    await using it = await world();
+    for (const audience of [it.a.cluster.channel("news"), it.a.cluster.user("ann")]) {
+      expect(await codeOf(it.sim.settle(audience.publish("hi", "alice" as never)))).toBe("invalid-option");
+    }
+  });
+
   test("add() and remove() reject with `invalid-option` if the connectionId is not a string", async () => {
     await using it = await world();
     const news = it.a.cluster.channel("news");
@@ -945,6 +952,23 @@ describe("members", () => {
     expect(events).toEqual(["join", "leave"]);
   });
 
+  test("the memory for a waiting `join` event does not grow with the number of listeners", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    a.connect("alice");
+    let [calls, microtasks] = [0, 0];
+    for (let count = 0; count < 1_000; count++) room.on("join", () => void calls++);
+    const original = globalThis.queueMicrotask;
+    globalThis.queueMicrotask = (task) => {
+      microtasks++;
+      original(task);
+    };
+    await sim.settle(room.add("alice")).finally(() => globalThis.queueMicrotask = original);
+    expect(calls).toBe(1_000);
+    expect(microtasks).toBeLessThan(100);
+  });
+
   test("the error of an async `join` or `leave` listener is logged, and does not end the process", async () => {
     const failed: unknown[] = [];
     await using it = await world({
@@ -1103,6 +1127,28 @@ describe("members", () => {
     await clock.advance(20);
     expect(await inNextTurn).toBeLessThan(5);
     expect(await Promise.all(calls)).toHaveLength(10);
+  });
+
+  test("a node answers queries for members over several turns, and refuses those that have waited for two seconds", async () => {
+    const sim = new SimCluster(7);
+    const a = await sim.node("a");
+    await sim.clock.runUntil(() => a.cluster.ready);
+    const rooms = Array.from({ length: 24 }, (_, index) => a.cluster.channel(`${index}`));
+    for (let index = 0; index < 500; index++) {
+      a.connect(`${index}`);
+      await Promise.all(rooms.map((room) => room.add(`${index}`)));
+    }
+    a.clock.pause(); // The next turn begins late.
+    const codes = Promise.all(rooms.map((room) => codeOf(room.members())));
+    await sim.clock.advance(2_001);
+    a.clock.resume();
+    expect(await sim.settle(codes)).toEqual([
+      ...Array(20).fill("resolved"),
+      ...Array(4).fill("backpressure"),
+    ]);
+    const lists = await sim.settle(Promise.all(rooms.map((room) => room.members())));
+    expect(lists.flat().length).toBe(12_000);
+    await sim.stop();
   });
 
   test("members() of a quiet channel does not wait for a burst of calls in another channel", async () => {
@@ -1712,6 +1758,20 @@ describe("a node that does not answer", () => {
     await sim.whole();
     expect(missed(alice.received)).toBeGreaterThan(0);
     expect(missed(bob.received)).toBe(0);
+  });
+
+  test("if a node reconnects to many peers at once, its SDK clients get only two `missed` frames", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    for (const nodeId of ["d", "e"]) await sim.node(nodeId);
+    const alice = a.connectSdk("alice");
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    a.clock.pause();
+    await sim.clock.advance(7_000);
+    a.clock.resume();
+    await sim.whole();
+    await sim.clock.advance(3_000);
+    expect(alice.received.map((frame) => frame[0])).toEqual([KIND.missed, KIND.missed]);
   });
 
   test.each([["a", "b"], ["b", "a"]])(

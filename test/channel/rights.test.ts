@@ -151,6 +151,23 @@ describe("a client", () => {
     expect(it.sink.received).toEqual(received);
   });
 
+  // The SDK sends the second subscribe request when the application adds its first `join` listener.
+  test("a member list does not overtake an earlier request for presence events, so that no `join` is lost", async () => {
+    await using it = await world(({ action }) =>
+      sleep(it.node.clock, action === "subscribe" ? 20 : 1).then(() => true)
+    );
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    void it.channels.renewed({});
+    void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
+    const list = it.request(TOPIC.members, "room:1");
+    await it.sim.clock.advance(10);
+    it.node.connect("bob");
+    await it.sim.settle(it.node.cluster.channel("room:1").add("bob"));
+    await it.sim.clock.advance(100);
+    expect(it.sink.received).toEqual([]);
+    expect(await list).toContain("bob");
+  });
+
   test("a subscribe request that fails late does not cancel the subscription made by a newer request", async () => {
     const answers = [new Promise<boolean>(() => {})];
     await using it = await world(() => answers.shift() ?? true);
@@ -199,6 +216,19 @@ describe("a client", () => {
     for (const each of frames) void each.then(() => void answered++);
     await it.sim.clock.advance(1_000);
     expect([answered, asked.length]).toEqual([5_000, 5_000]);
+  });
+
+  test("removals from another channel do not fail a client's requests if the cache of `authorize` results overflows", async () => {
+    let calls = 0;
+    await using it = await world(() => sleep(it.node.clock, 10).then(() => ++calls > 0));
+    const { rightsBudget } = it.node.cluster.serving.channels;
+    rightsBudget.add(rightsBudget.bytesMax); // The client can now cache only 64 rights.
+    const codes = Promise.all(Array.from({ length: 65 }, (_, n) => codeOf(it.channels.subscribe(`${n}`))));
+    for (let removal = 0; removal < 30; removal++) {
+      await it.sim.clock.advance(5);
+      it.channels.removedFrom("other", "application");
+    }
+    expect([new Set(await it.sim.settle(codes)), calls]).toEqual([new Set(["resolved"]), 65]);
   });
 
   test("a client cannot bypass authorize with a channel name that is not a string", async () => {
@@ -300,6 +330,16 @@ describe("new credentials", () => {
     );
     await it.sim.settle(it.channels.renewed(copyOf({ channels: { new: {} } })));
     expect(await it.members("new")).toEqual(["alice"]);
+  });
+
+  test("a node logs an error if renewed credentials list a channel that exceeds the client's channel limit", async () => {
+    await using it = await world(() => true);
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    await it.sim.settle(it.channels.renewed({ channels: { new: {} } }));
+    expect(await it.members("new")).toEqual([]);
+    expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
   });
 
   test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
