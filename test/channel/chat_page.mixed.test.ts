@@ -94,6 +94,13 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
+  test("a user who chooses the current room again does not leave it", async () => {
+    await choose(bob, "lobby");
+    await write(bob, "I am staying");
+    await shows(ann, "I am staying");
+    expect(await ann.page.getByText("bob has left").count()).toBe(0);
+  }, PATIENCE_MS);
+
   test("users see who leaves their room, and get no messages from other rooms", async () => {
     await choose(carl, "kitchen");
     await shows(ann, "carl has left");
