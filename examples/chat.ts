@@ -98,9 +98,10 @@ attach(cluster, server, {
     const { to, text } = JSON.parse(String(data));
     if (typeof text !== "string" || to === from) return "refused";
     const message = JSON.stringify({ from, to, text });
-    const { connections } = await cluster.user(to).publish(message);
-    if (connections > 0) await cluster.user(from).publish(message);
-    return connections > 0 ? "sent" : "not here";
+    const { connections, unknown } = await cluster.user(to).publish(message);
+    if (connections === 0) return unknown === 0 ? `${to} is not here` : `the server of ${to} does not answer`;
+    await cluster.user(from).publish(message);
+    return "sent";
   },
 });
 

@@ -187,12 +187,18 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   );
 
   test(
-    "a user whose server is killed reconnects to another server, and does not appear to leave the room",
+    "a user whose server is killed reconnects without leaving the room, and a message to that server is not confirmed",
     async () => {
+      await choose(bob, "carl");
+      // The server hangs first, so that Carl's page cannot reconnect before it is closed.
+      servers[0]?.signal("SIGSTOP");
+      await Promise.all([write(bob, "are you there?"), carl.page.context().close()]);
       await servers[0]?.kill();
-      await carl.page.context().close();
+      await choose(bob, "everybody");
       await write(ann, "still here");
       await shows(bob, "still here");
+      expect(await bob.page.getByText("are you there?").textContent())
+        .toBe("Not confirmed: are you there? (the server of carl does not answer)");
       // Carl was connected to the killed server, too. His page is closed, so he does not reconnect, and the
       // others see that he leaves.
       await bob.page.getByText("carl has left").nth(1).waitFor();
