@@ -15,6 +15,7 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
+import { checkObject } from "../lib/option_rules.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
@@ -217,7 +218,8 @@ export class Channels {
     data: string | Uint8Array,
     options: ChannelPublishOptions,
   ): Promise<Published> {
-    const { except, ...rest } = options ?? {};
+    checkObject(options);
+    const { except, ...rest } = options;
     if (except !== undefined && !isConnectionId(except)) {
       throw new FlotillaError(
         "invalid-option",

@@ -408,6 +408,13 @@ describe("channels", () => {
     expect(await codeOf(sim.settle(a.cluster.channel("news").add("nobody")))).toBe("not-found");
   });
 
+  test("publish() rejects with `invalid-option` if it gets a connectionId instead of its options", async () => {
+    await using it = await world();
+    for (const target of [it.a.cluster.channel("news"), it.a.cluster.user("ann")]) {
+      expect(await codeOf(it.sim.settle(target.publish("hi", "bob" as never)))).toBe("invalid-option");
+    }
+  });
+
   test("add() and remove() reject with `invalid-option` if the connectionId is not a string", async () => {
     await using it = await world();
     const news = it.a.cluster.channel("news");
