@@ -253,6 +253,9 @@ export interface ClientChannel {
    * Subscribes, now and after each reconnect. Resolves once the subscription is active: the client receives
    * every later publication. Rejects with a FlotillaError, for example `unauthorized` if the client may not
    * subscribe.
+   *
+   * Until `unsubscribe()` or the event `removed`, further calls return the same promise. So after a reconnect, they
+   * resolve even if the client has not subscribed again yet. To wait for that, use the event `subscribed`.
    */
   subscribe(): Promise<void>;
   /** Ends the subscription. */
