@@ -111,6 +111,10 @@ export interface ClusterOptions {
    * Where clients reach this node: an origin such as `wss://host`. Default: the URL that other nodes dial to
    * reach this node. If `serve()` has a separate `clusterPort`, the default is `nodeAddress` with the client
    * port.
+   *
+   * A leaving node redirects its clients only to nodes that have this URL. If you serve `flotillaRoutes()`
+   * yourself, set the option. With `listen()`, it has no default. With `Deno.serve` and `Bun.serve`, the default
+   * applies only after the first request to these routes.
    */
   readonly publicUrl?: string | undefined;
   /**
