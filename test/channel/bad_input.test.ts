@@ -528,7 +528,7 @@ describe("a client", () => {
     }
     const subscribed: string[] = [];
     const watch = (id: string, names: string[]): Promise<unknown> => {
-      const channels = new ClientChannels(serving, undefined, id, node.connect(id), {});
+      const channels = new ClientChannels(serving, undefined, id, node.connect(id), copyOf({}));
       return Promise.all(names.map((name) => channels.subscribe(name, true).then(() => subscribed.push(id))));
     };
     const eve = watch("eve", rooms.slice(1).map(({ name }) => name));

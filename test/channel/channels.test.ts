@@ -408,10 +408,10 @@ describe("channels", () => {
     expect(await codeOf(sim.settle(a.cluster.channel("news").add("nobody")))).toBe("not-found");
   });
 
-  test("publish() rejects with `invalid-option` if it gets a connectionId in place of its options", async () => {
+  test("publish() rejects with `invalid-option` if it gets a connectionId instead of its options", async () => {
     await using it = await world();
-    for (const audience of [it.a.cluster.channel("news"), it.a.cluster.user("ann")]) {
-      expect(await codeOf(it.sim.settle(audience.publish("hi", "alice" as never)))).toBe("invalid-option");
+    for (const target of [it.a.cluster.channel("news"), it.a.cluster.user("ann")]) {
+      expect(await codeOf(it.sim.settle(target.publish("hi", "bob" as never)))).toBe("invalid-option");
     }
   });
 

@@ -157,7 +157,7 @@ describe("a client", () => {
       sleep(it.node.clock, action === "subscribe" ? 20 : 1).then(() => true)
     );
     await it.sim.settle(it.channels.subscribe("room:1"));
-    void it.channels.renewed({});
+    void it.channels.renewed(copyOf({}));
     void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
     const list = it.request(TOPIC.members, "room:1");
     await it.sim.clock.advance(10);
@@ -337,7 +337,7 @@ describe("new credentials", () => {
     await it.sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
     );
-    await it.sim.settle(it.channels.renewed({ channels: { new: {} } }));
+    await it.sim.settle(it.channels.renewed(copyOf({ channels: { new: {} } })));
     expect(await it.members("new")).toEqual([]);
     expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
   });
