@@ -333,8 +333,7 @@ export class ClientChannels {
       decision?.resolve();
       if (wish.decision === decision) wish.decision = undefined;
     }
-    // The client may have unsubscribed, or been removed, while `authorize` was deciding.
-    if (this.#subscribed.get(channel) !== wish) return;
+    if (!this.#isWanted(channel, wish)) return;
     // If the previous credentials had an `info` and the current ones have none, passes null to clear it. If
     // neither has one, passes undefined, which keeps any `info` that the application set with `add()`.
     const { info = wish.hadInfo ? null : undefined } = wish;
@@ -342,11 +341,15 @@ export class ClientChannels {
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
   }
 
+  /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */
+  #isWanted(channel: string, wish: Wish): boolean {
+    return !this.#hasEnded && this.#subscribed.get(channel) === wish;
+  }
+
   /** See `Channels.paceWatch`. Each client has only one call in the node's queue, so that clients take turns. */
   #paceWatch(channel: string, wish: Wish): Promise<void> {
     const pace = async (): Promise<void> => {
-      const isWanted = !this.#hasEnded && this.#subscribed.get(channel) === wish;
-      if (isWanted) await this.#serving.channels.paceWatch(channel);
+      if (this.#isWanted(channel, wish)) await this.#serving.channels.paceWatch(channel);
     };
     return this.#lastWatch = this.#lastWatch?.then(pace) ?? pace();
   }

@@ -539,6 +539,19 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  // Otherwise, a client could make the node read the members of all its waiting channels in one turn.
+  test("a node drops the waiting subscriptions of a client that is closing, but still registered", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    const { serving } = node.cluster;
+    const eve = new ClientChannels(serving, undefined, "eve", node.connect("eve"), copyOf({}));
+    const subscribing = eve.subscribe("room", true);
+    eve.ended();
+    await sim.settle(subscribing);
+    expect(serving.channels.isSubscribed("eve", "room")).toBe(false);
+    await sim.stop();
+  });
+
   test("a client that renews its credentials faster than the node checks its channels is closed with 1011", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");

@@ -605,6 +605,14 @@ const PROTECTIONS: readonly Guard[] = [
       "if a client watches many large channels at once, a node reads their members over several turns",
   },
   {
+    harm: "a client blocks a node by asking for the presence events of many large channels, and then closing",
+    file: "src/server/client_channels.ts",
+    guard: "if (!this.#isWanted(channel, wish)) return;",
+    instead: "if (this.#subscribed.get(channel) !== wish) return;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a node drops the waiting subscriptions of a client that is closing, but still registered",
+  },
+  {
     harm: "clients block another node by asking for the members of many large channels",
     file: "src/channel/member_lists.ts",
     guard: "cost: page.members.length",
