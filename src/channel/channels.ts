@@ -369,12 +369,16 @@ export class Channels {
   }
 
   /**
-   * Resolves when a client may subscribe to the `join` and `leave` events of a channel, usually at once. For a
-   * channel's first watcher, the node reads all members, so many such subscriptions are spread over turns.
+   * Runs a job whose steps admit subscriptions to `join` and `leave` events, and yield their `watchCostOf()`. All
+   * clients of this node share one budget per turn.
    */
-  async paceWatch(name: string): Promise<void> {
-    const cost = (): number => this.#audiences.presenceOf(name)?.watchCost() ?? 0;
-    if (cost() > 0) await this.#watchJobs.call(() => ({ result: undefined, cost: cost() }));
+  paceWatch(job: Job): void {
+    this.#watchJobs.run(job);
+  }
+
+  /** Returns how many members this node must read for a new watcher of a channel. Only the first one has a cost. */
+  watchCostOf(name: string): number {
+    return this.#audiences.presenceOf(name)?.watchCost() ?? 0;
   }
 
   /**

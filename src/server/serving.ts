@@ -84,6 +84,7 @@ export interface Serving {
     | "paceSubscriptions"
     | "paceOpen"
     | "paceWatch"
+    | "watchCostOf"
     | "paceClose"
     | "unsubscribe"
     | "revoke"

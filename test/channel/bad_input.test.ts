@@ -539,6 +539,22 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a node sends its peers a client's simultaneous presence subscriptions together", async () => {
+    const sim = new SimCluster(3);
+    const options = { channels: { "*": { presence: true } } };
+    const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+    await sim.whole();
+    const names = Array.from({ length: 100 }, (_, index) => `${index}`);
+    b.connect("bob");
+    await sim.settle(Promise.all(names.slice(50).map((name) => b.cluster.channel(name).add("bob"))));
+    const alice = new ClientChannels(a.cluster.serving, undefined, "alice", a.connect("alice"), copyOf({}));
+    let packets = 0;
+    sim.hub.tap(() => void packets++);
+    await sim.settle(Promise.all(names.map((name) => alice.subscribe(name, true))));
+    expect(packets).toBeLessThan(20);
+    await sim.stop();
+  });
+
   // Otherwise, a client could make the node read the members of all its waiting channels in one turn.
   test("a node drops the waiting subscriptions of a client that is closing, but still registered", async () => {
     const sim = new SimCluster(3);
