@@ -1,8 +1,11 @@
 import type { Clock } from "./clock.ts";
 import { Deque } from "./deque.ts";
 
-/** Work that is split into steps, usually a generator. Each step yields its cost, and must not throw. */
-export type Job = Iterator<number, void>;
+/**
+ * Work that is split into steps, usually a generator. Each step yields its cost, and must not throw. The last step
+ * may return its cost instead, so that the job does not stay in memory until it is first in the queue again.
+ */
+export type Job = Iterator<number, number | void>;
 
 /**
  * Spreads long jobs over several turns of the event loop. Each turn runs steps until their costs add up to
@@ -34,16 +37,17 @@ export class PacedJobs {
    */
   call<Result>(work: () => { readonly result: Result; readonly cost: number }): Promise<Result> {
     const { promise, resolve, reject } = Promise.withResolvers<Result>();
-    function* job(): Job {
+    const next = (): IteratorReturnResult<number> => {
       try {
         const { result, cost } = work();
         resolve(result);
-        yield cost;
+        return { done: true, value: cost };
       } catch (thrown) {
         reject(thrown);
+        return { done: true, value: 0 };
       }
-    }
-    this.run(job());
+    };
+    this.run({ next });
     return promise;
   }
 
@@ -61,9 +65,8 @@ export class PacedJobs {
     while (this.#spent < budget) {
       const job = this.#jobs.popFront();
       if (job === undefined) return;
-      const { done, value: cost } = job.next();
-      if (done) continue;
-      this.#jobs.pushBack(job);
+      const { done, value: cost = 0 } = job.next();
+      if (!done) this.#jobs.pushBack(job);
       if (this.#spent === 0 && cost > 0) this.#clock.timer(0, () => this.#beginTurn());
       this.#spent += cost;
     }

@@ -22,6 +22,16 @@ test("the reply cache stays within 32 MiB during a burst of concurrent requests"
 }, 30_000);
 
 test(
+  "a paced result, such as a member list, does not stay in memory while later calls are waiting",
+  async () => {
+    await using child = startWithGc("paced_memory.ts");
+    const [, kept] = await child.waitFor(/(\d+) of 50 results/);
+    expect(Number(kept)).toBeLessThan(5);
+  },
+  30_000,
+);
+
+test(
   "a short message queued for a stalled client does not keep its whole packet in memory",
   async () => {
     await using child = startWithGc("packet_memory.ts");
