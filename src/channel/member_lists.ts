@@ -160,8 +160,9 @@ export class MemberLists {
   async #listed(audience: string): Promise<Member[]> {
     await this.#joined();
     const members = new Map<string, Member>();
+    const refusals: unknown[] = [];
     const list = async (nodeId: string): Promise<void> => {
-      for (let after: number | null = 0; after !== null;) {
+      for (let after: number | null = 0; after !== null && refusals.length === 0;) {
         const page = await this.#requests.call(nodeId, "members", { audience, after }) as Page;
         for (const member of page.members) {
           const other = members.get(member.connectionId);
@@ -173,7 +174,11 @@ export class MemberLists {
         after = page.next;
       }
     };
-    await Promise.all(this.#audiences.nodesOf(audience).map((nodeId) => list(nodeId).catch(skipUnreachable)));
+    // After a refusal, waits for the pages in flight. Otherwise, each retry would add a query on the other nodes.
+    const ask = (nodeId: string): Promise<void> =>
+      list(nodeId).catch(skipUnreachable).catch((thrown) => void refusals.push(thrown));
+    await Promise.all(this.#audiences.nodesOf(audience).map(ask));
+    if (refusals.length > 0) throw refusals[0];
     // Rejects if this node has stopped while its own page was waiting.
     await this.#joined();
     return [...members.values()];

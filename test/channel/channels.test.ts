@@ -1,10 +1,11 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { Attendance } from "../../src/channel/attendance.ts";
-import { MemberLists } from "../../src/channel/member_lists.ts";
+import { MemberLists, type PageQuery } from "../../src/channel/member_lists.ts";
 import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
+import { FlotillaError } from "../../src/lib/errors.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import type { FakeSink } from "../support/fake_sink.ts";
@@ -1149,6 +1150,25 @@ describe("members", () => {
     const lists = await sim.settle(Promise.all(rooms.map((room) => room.members())));
     expect(lists.flat().length).toBe(12_000);
     await sim.stop();
+  });
+
+  test("if one node refuses a query for members, the query ends on the other nodes before the next one begins", async () => {
+    const clock = new SimClock();
+    let [waiting, pages] = [0, 0];
+    const call = async (nodeId: string, _name: string, { after }: PageQuery): Promise<unknown> => {
+      if (nodeId === "overloaded") throw new FlotillaError("backpressure", "");
+      waiting++;
+      pages++;
+      await sleep(clock, 10);
+      waiting--;
+      return { members: [], next: after < 9 ? after + 1 : null };
+    };
+    const audiences = { presenceOf: () => undefined, nodesOf: () => ["overloaded", "healthy"] };
+    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const lists = new MemberLists(context, audiences as never, { call } as never, {} as never);
+    const refusal = codeOf(lists.ofChannel("room")).then((code) => [code, waiting]);
+    await clock.advance(1_000);
+    expect([await refusal, pages]).toEqual([["backpressure", 0], 1]);
   });
 
   test("members() of a quiet channel does not wait for a burst of calls in another channel", async () => {

@@ -622,6 +622,15 @@ const PROTECTIONS: readonly Guard[] = [
       "a node answers queries for members over several turns, and refuses those that have waited for two seconds",
   },
   {
+    harm: "clients overload further nodes by repeating a members() call that one node refuses",
+    file: "src/channel/member_lists.ts",
+    guard: " && refusals.length === 0",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "if one node refuses a query for members, the query ends on the other nodes before the next one begins",
+  },
+  {
     harm: "clients with many channels block a node by disconnecting at the same time",
     file: "src/channel/channels.ts",
     guard: "yield before - count();",
