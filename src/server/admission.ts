@@ -237,8 +237,9 @@ function randomId(random: Random): string {
   return text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
+/** Returns false for an array, and also for a Map or a promise, which would seem to list no channels. */
 function isRecord(value: unknown): value is object {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  return Object.prototype.toString.call(value) === "[object Object]";
 }
 
 function admitted(connectionId: string, ownId: boolean, identity: IdentityCopy): Admission {

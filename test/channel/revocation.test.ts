@@ -203,6 +203,16 @@ test("an identity whose getter throws is refused, in a handshake and in a renewa
   expect((await handshake(a, broken))().sink.closedWith?.code).toBe(1_011);
 });
 
+test("an identity is refused if its channels are an array, a Map, a Set or a promise", async () => {
+  await using it = await world();
+  const news = { news: {} };
+  for (
+    const channels of [["news"], new Map(Object.entries(news)), new Set(["news"]), Promise.resolve(news)]
+  ) {
+    expect((await handshake(it.a, { channels } as never))().sink.closedWith?.code).toBe(1_011);
+  }
+});
+
 test("a client cannot renew anonymously after the application has signed it out by changing its identity", async () => {
   await using it = await world();
   const { sim, a } = it;
