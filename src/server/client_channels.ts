@@ -52,6 +52,12 @@ interface Wish {
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
+/** A subscription to `join` and `leave` events that waits until the node has time to read the channel's members. */
+interface WaitingWatch {
+  readonly admit: () => void;
+  readonly cost: () => number;
+}
+
 /** A client's unanswered requests for the member list of one channel. */
 interface Listings {
   /** Starts one request per turn of the event loop. */
@@ -82,8 +88,8 @@ export class ClientChannels {
   #openWeight = 0;
   /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
   #pacedJobs = 0;
-  /** Resolves when the latest call of `#paceWatch()` has finished. */
-  #lastWatch: Promise<void> | undefined;
+  /** The waiting calls of `#paceWatch()`. Set while this client has a job for them in the node's queue. */
+  #watches: Set<WaitingWatch> | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -333,8 +339,7 @@ export class ClientChannels {
       decision?.resolve();
       if (wish.decision === decision) wish.decision = undefined;
     }
-    // The client may have unsubscribed, or been removed, while `authorize` was deciding.
-    if (this.#subscribed.get(channel) !== wish) return;
+    if (!this.#isWanted(channel, wish)) return;
     // If the previous credentials had an `info` and the current ones have none, passes null to clear it. If
     // neither has one, passes undefined, which keeps any `info` that the application set with `add()`.
     const { info = wish.hadInfo ? null : undefined } = wish;
@@ -342,13 +347,34 @@ export class ClientChannels {
     await this.#serving.channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
   }
 
-  /** See `Channels.paceWatch`. Each client has only one call in the node's queue, so that clients take turns. */
-  #paceWatch(channel: string, wish: Wish): Promise<void> {
-    const pace = async (): Promise<void> => {
-      const isWanted = !this.#hasEnded && this.#subscribed.get(channel) === wish;
-      if (isWanted) await this.#serving.channels.paceWatch(channel);
-    };
-    return this.#lastWatch = this.#lastWatch?.then(pace) ?? pace();
+  /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */
+  #isWanted(channel: string, wish: Wish): boolean {
+    return !this.#hasEnded && this.#subscribed.get(channel) === wish;
+  }
+
+  /**
+   * Resolves when the node has time to read the members of `channel`: see `Channels.paceWatch`. Each client has only
+   * one job in the node's queue, so that clients take turns.
+   */
+  async #paceWatch(channel: string, wish: Wish): Promise<void> {
+    const { channels } = this.#serving;
+    const cost = (): number => this.#isWanted(channel, wish) ? channels.watchCostOf(channel) : 0;
+    if (cost() === 0) return;
+    await new Promise<void>((admit) => {
+      if (this.#watches !== undefined) return void this.#watches.add({ admit, cost });
+      this.#watches = new Set([{ admit, cost }]);
+      channels.paceWatch(this.#admitEach(this.#watches));
+    });
+  }
+
+  *#admitEach(watches: Set<WaitingWatch>): Job {
+    // The loop also visits the watches that are added while it runs.
+    for (const watch of watches) {
+      watches.delete(watch);
+      watch.admit();
+      yield watch.cost();
+    }
+    this.#watches = undefined;
   }
 
   #unsubscribe(channel: string): void {
