@@ -43,6 +43,11 @@ const TURN_SOCKETS_MS = 20;
  * 1,000 clients would otherwise block the node until its peers declare it down.
  */
 const TURN_TARGETS = 10_000;
+/**
+ * A turn also ends after this time, because the number of deliveries says nothing about the application's listeners.
+ * For example, a listener for `serverSideEmit()` may send an event to each local socket.
+ */
+const TURN_EVENTS_MS = 100;
 /** The maximum total size of the received batches that wait for their turn, in bytes. */
 const BACKLOG_BYTES_MAX = 33_554_432;
 /** The warning that is logged if a server does not answer. */
@@ -269,7 +274,9 @@ export class LocalServers<Message> {
   ): Generator<number, unknown[]> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
+    const { clock } = this.#cluster.serving;
     for (const [sender, namespace, encoded] of envelopes) {
+      const startedAt = clock.now();
       let cost = 0;
       for (const [id, local] of this.#byName.get(namespace) ?? []) {
         if (id === sender) continue;
@@ -285,8 +292,9 @@ export class LocalServers<Message> {
           errors.push(thrown);
         }
       }
+      const timeCost = (clock.now() - startedAt) / TURN_EVENTS_MS * TURN_TARGETS;
       // A message without targets takes time, too, and the backlog can hold hundreds of thousands of them.
-      yield Math.max(cost, 1);
+      yield Math.max(cost, timeCost, 1);
     }
     if (errors.length > 0) throw errors[0];
     return answers;

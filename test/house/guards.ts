@@ -1092,10 +1092,18 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "a burst of Socket.IO events blocks the node that receives them",
     file: "src/socket_io/local_servers.ts",
-    guard: "yield Math.max(cost, 1);",
+    guard: "yield Math.max(cost, timeCost, 1);",
     instead: "",
     testFile: "test/socket_io/local_servers.test.ts",
     testName: "a burst of events for many clients is handled over several turns of the event loop, in order",
+  },
+  {
+    harm: "a burst of Socket.IO events with slow listeners blocks the node that receives them",
+    file: "src/socket_io/local_servers.ts",
+    guard: "clock.now() - startedAt",
+    instead: "0",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "a burst of events with slow listeners is handled over several turns of the event loop",
   },
   {
     harm: "a burst of Socket.IO events that exclude a large room blocks the node that receives them",

@@ -106,12 +106,16 @@ test("a burst of events for many clients is handled over several turns of the ev
   expect(received).toEqual(["1", "2", "3", "4", "5"]);
 });
 
-/** Returns a function that passes a batch of messages from another node to `local`, and returns the outcome. */
-function receiver(local: LocalNamespace<string>): (...messages: string[]) => Promise<string> {
+/**
+ * Returns a function that passes a batch of messages from another node to `local`, and returns the outcome. The
+ * receiving node reads the time from `now`.
+ */
+function receiver(local: LocalNamespace<string>, now = () => 0): (...messages: string[]) => Promise<string> {
   const { cluster } = recorder();
+  const serving = { ...cluster.serving, clock: { ...systemClock, now } };
   let handle: (data: Bytes, from: { nodeId: string }) => unknown = () => {};
   const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
-  new LocalServers<string>({ ...cluster, onNodeRequest }).join(local);
+  new LocalServers<string>({ ...cluster, serving, onNodeRequest }).join(local);
   return (...messages) => {
     const batch = encodeCbor(messages.map((message) => ["other", "/", encodeValue(message)]));
     return codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
@@ -138,6 +142,16 @@ test("events that affect no local client also count towards the budget of a turn
   expect(received).toBe(10_000);
   await outcome;
   expect(received).toBe(10_001);
+});
+
+test("a burst of events with slow listeners is handled over several turns of the event loop", async () => {
+  let received = 0;
+  // Each listener takes 60 ms.
+  const receive = receiver({ namespace: "/", receive: () => void received++ }, () => received * 60);
+  const outcome = receive("1", "2", "3");
+  expect(received).toBe(2);
+  await outcome;
+  expect(received).toBe(3);
 });
 
 test("an answer that fails while its batch waits for the next turn causes no unhandled rejection", async () => {
