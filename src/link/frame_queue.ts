@@ -16,7 +16,8 @@ export class FrameQueue {
   readonly session: Session;
   readonly #port: number;
   readonly #budget: ByteBudget;
-  readonly #queue = new Set<Frame>();
+  /** The queued frames, each with the budget that it counts towards. */
+  readonly #queue = new Map<Frame, ByteBudget>();
 
   /** `waitingBytesMax` limits how many bytes may be queued. */
   constructor(session: Session, port: number, waitingBytesMax: number) {
@@ -27,19 +28,20 @@ export class FrameQueue {
 
   /**
    * Sends or queues a frame. Returns false, and sends nothing, if the frame exceeds the session's
-   * `frameBytesMax` or the queue is full.
+   * `frameBytesMax` or the queue is full. If `budget` is given, the frame counts towards it instead of
+   * `waitingBytesMax`.
    */
-  send(frame: Frame): boolean {
+  send(frame: Frame, budget: ByteBudget = this.#budget): boolean {
     if (sizeOf(frame) > this.session.frameBytesMax) return false;
     if (this.#queue.size === 0 && this.#handOver(frame)) return true;
-    if (!this.#budget.take(sizeOf(frame) + FRAME_OVERHEAD_BYTES)) return false;
-    this.#queue.add(frame);
+    if (!budget.take(sizeOf(frame) + FRAME_OVERHEAD_BYTES)) return false;
+    this.#queue.set(frame, budget);
     return true;
   }
 
   /** Sends the queued frames. Must be called when the lane has room again. */
   writable(): void {
-    for (const frame of this.#queue) {
+    for (const frame of this.#queue.keys()) {
       if (!this.#handOver(frame)) return;
       this.unqueue(frame);
     }
@@ -47,7 +49,8 @@ export class FrameQueue {
 
   /** Removes the frame from the queue if it was not sent yet. */
   unqueue(frame: Frame): void {
-    if (this.#queue.delete(frame)) this.#budget.give(sizeOf(frame) + FRAME_OVERHEAD_BYTES);
+    this.#queue.get(frame)?.give(sizeOf(frame) + FRAME_OVERHEAD_BYTES);
+    this.#queue.delete(frame);
   }
 
   #handOver({ head, payload }: Frame): boolean {

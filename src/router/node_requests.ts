@@ -13,6 +13,7 @@
  * CONTROL lane, so they arrive in order.
  */
 import { replyOf } from "../client_protocol.ts";
+import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { describeThrown, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
@@ -72,6 +73,8 @@ interface Question {
 
 interface RequestPeer {
   readonly queue: FrameQueue;
+  /** Limits the replies in `queue`. With one limit for all frames, long replies would crowd out this node's requests. */
+  readonly replyBudget: ByteBudget;
   /** The topics that the peer has said it does not handle. */
   readonly unhandled: Set<string>;
   /** The topics for which this node has told the peer that it has no handler. */
@@ -212,7 +215,8 @@ export class NodeRequests implements LinkService {
   up(session: Session): void {
     const { waitingBytesMax } = this.#context.options;
     const queue = new FrameQueue(session, this.#context.port, waitingBytesMax);
-    this.#peers.set(session.nodeId, { queue, unhandled: new Set(), refused: new Set() });
+    const replyBudget = new ByteBudget(waitingBytesMax);
+    this.#peers.set(session.nodeId, { queue, replyBudget, unhandled: new Set(), refused: new Set() });
   }
 
   /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
@@ -311,12 +315,15 @@ export class NodeRequests implements LinkService {
   }
 
   #reply(session: Session, number: number, reply: string | Bytes | FlotillaError): void {
-    const queue = this.#peers.get(session.nodeId)?.queue;
-    if (queue?.session !== session) return;
+    const peer = this.#peers.get(session.nodeId);
+    if (peer?.queue.session !== session) return;
     const form = typeof reply === "string" ? FORM.replyText : FORM.replyBytes;
-    const error = reply instanceof FlotillaError
-      ? reply
-      : sendOrExplain(queue, this.#frame(form, number, reply), this.#context.links.nodeId);
+    const error = reply instanceof FlotillaError ? reply : sendOrExplain(
+      peer.queue,
+      this.#frame(form, number, reply),
+      this.#context.links.nodeId,
+      peer.replyBudget,
+    );
     if (error === undefined) return;
     this.#writer.byte(FORM.error);
     this.#writer.varint(number);
@@ -352,8 +359,13 @@ export class NodeRequests implements LinkService {
 }
 
 /** Queues a request or a reply for sending. On failure, returns the error to report to the requester. */
-function sendOrExplain(queue: FrameQueue, frame: Frame, nodeId: string): FlotillaError | undefined {
-  if (queue.send(frame)) return undefined;
+function sendOrExplain(
+  queue: FrameQueue,
+  frame: Frame,
+  nodeId: string,
+  budget?: ByteBudget,
+): FlotillaError | undefined {
+  if (queue.send(frame, budget)) return undefined;
   const bytes = frame.head.byteLength + frame.payload.byteLength;
   const { frameBytesMax } = queue.session;
   const action = `cannot get a reply from node ${shown(nodeId)}`;

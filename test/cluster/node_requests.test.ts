@@ -196,6 +196,20 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
+  test("queued replies have their own limit, so they do not crowd out the node's own requests", async () => {
+    const { sim, a, b } = await three();
+    const long = new Uint8Array(9_000_000);
+    let answered = 0;
+    a.cluster.onNodeRequest("short", () => "");
+    b.cluster.onNodeRequest("long", () => (answered++, long));
+    // The first reply fills the lane, and the second reply fills the queue.
+    const replies = [1, 2, 3].map(() => codeOf(a.cluster.requestNode("b", "long", "")));
+    await sim.clock.runUntil(() => answered === 3);
+    expect(await sim.settle(codeOf(b.cluster.requestNode("a", "short", "")))).toBe("resolved");
+    expect(await sim.settle(Promise.all(replies))).toEqual(["resolved", "resolved", "backpressure"]);
+    await sim.stop();
+  });
+
   test("a request between nodes rejects with `too-large` if the request or its reply is too long", async () => {
     const { sim, a, b } = await three();
     const long = "x".repeat(33 * 1_048_576);

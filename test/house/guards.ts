@@ -1122,6 +1122,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "a node drops the events of other servers while 32 MiB of them wait for their turn",
   },
   {
+    harm: "long answers to fetchSockets() make a Socket.IO server drop its events",
+    file: "src/link/frame_queue.ts",
+    guard: "!budget.take(",
+    instead: "!this.#budget.take(",
+    testFile: "test/cluster/node_requests.test.ts",
+    testName: "queued replies have their own limit, so they do not crowd out the node's own requests",
+  },
+  {
     harm: "many calls of fetchSockets() block the node that answers them",
     file: "src/socket_io/adapter.ts",
     guard: "yield clock.now() - startedAt;",
