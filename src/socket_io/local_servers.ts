@@ -50,6 +50,12 @@ const TURN_TARGETS = 10_000;
 const TURN_EVENTS_MS = 100;
 /** The maximum total size of the received batches that wait for their turn, in bytes. */
 const BACKLOG_BYTES_MAX = 33_554_432;
+/**
+ * How many bytes each waiting batch counts in addition to its length. Without this, 32 MiB of short batches would
+ * take 700 MB of memory. The real overhead is five times as high, but counting all of it would leave too little room
+ * for the batches that several peers send during a short pause of this node.
+ */
+const BATCH_OVERHEAD_BYTES = 512;
 /** The warning that is logged if a server does not answer. */
 export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
@@ -239,7 +245,7 @@ export class LocalServers<Message> {
     // The node also gets its own batches, which usually concern no server here. In the backlog, they would crowd
     // out the events of other nodes, and delay the answers to this node's calls.
     if (nodeId === this.#cluster.nodeId && !this.#hasReceiver(data)) return "";
-    if (!this.#backlogBudget.take(data.byteLength)) {
+    if (!this.#backlogBudget.take(data.byteLength + BATCH_OVERHEAD_BYTES)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
     const answers = await this.#backlog.run(
@@ -262,7 +268,7 @@ export class LocalServers<Message> {
     try {
       return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId, arrivedAt);
     } finally {
-      this.#backlogBudget.give(data.byteLength);
+      this.#backlogBudget.give(data.byteLength + BATCH_OVERHEAD_BYTES);
     }
   }
 

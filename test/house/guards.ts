@@ -1116,10 +1116,18 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "Socket.IO events that wait for their turn fill a node's memory",
     file: "src/socket_io/local_servers.ts",
-    guard: "!this.#backlogBudget.take(data.byteLength)",
+    guard: "!this.#backlogBudget.take(data.byteLength + BATCH_OVERHEAD_BYTES)",
     instead: "false",
     testFile: "test/socket_io/local_servers.test.ts",
     testName: "a node drops the events of other servers while 32 MiB of them wait for their turn",
+  },
+  {
+    harm: "many short Socket.IO events that wait for their turn fill a node's memory",
+    file: "src/socket_io/local_servers.ts",
+    guard: "const BATCH_OVERHEAD_BYTES = 512;",
+    instead: "const BATCH_OVERHEAD_BYTES = 0;",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "the memory overhead of each waiting batch counts towards the limit for waiting events",
   },
   {
     harm: "long answers to fetchSockets() make a Socket.IO server drop its events",

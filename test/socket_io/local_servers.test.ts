@@ -129,6 +129,15 @@ test("a node drops the events of other servers while 32 MiB of them wait for the
   expect(await send()).toBe("resolved");
 });
 
+test("the memory overhead of each waiting batch counts towards the limit for waiting events", async () => {
+  let targets = 1_000_000;
+  const receive = receiver({ namespace: "/", receive: () => undefined, countTargets: () => targets });
+  // The long batch leaves about 50,000 bytes free. The short batches have less than 10,000 bytes in total.
+  const outcomes = [receive("x".repeat(33_500_000)), ...Array.from({ length: 200 }, () => receive("short"))];
+  targets = 0;
+  expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["resolved", "backpressure"]));
+});
+
 test("events that are handled at once do not count towards the limit for waiting events", async () => {
   const receive = receiver({ namespace: "/", receive: () => undefined });
   const send = (): Promise<string> => receive("x".repeat(17_000_000));
