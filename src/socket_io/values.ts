@@ -1,4 +1,5 @@
 import { Buffer } from "node:buffer";
+import { types } from "node:util";
 import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 
@@ -89,7 +90,9 @@ function plainOf(value: unknown): unknown {
 }
 
 function isBytes(value: object): value is Binary {
-  return value instanceof ArrayBuffer || ArrayBuffer.isView(value);
+  // `instanceof` is not enough. With the MessagePack parser, a client can send an object that inherits from an
+  // ArrayBuffer, and `new Uint8Array()` would expand that object to any `length` that the client chooses.
+  return ArrayBuffer.isView(value) || (value instanceof ArrayBuffer && types.isArrayBuffer(value));
 }
 
 function bytesOf(value: Binary): Uint8Array {

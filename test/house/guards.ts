@@ -1130,6 +1130,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "the memory overhead of each waiting batch counts towards the limit for waiting events",
   },
   {
+    harm: "a forged ArrayBuffer in the `auth` of a Socket.IO client blocks its node",
+    file: "src/socket_io/values.ts",
+    guard: "types.isArrayBuffer(value)",
+    instead: "true",
+    testFile: "test/socket_io/values.test.ts",
+    testName: "an object that only inherits from an ArrayBuffer is not expanded to its `length` in bytes",
+  },
+  {
     harm: "long answers to fetchSockets() make a Socket.IO server drop its events",
     file: "src/link/frame_queue.ts",
     guard: "!budget.take(",

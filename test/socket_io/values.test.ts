@@ -76,6 +76,12 @@ describe("values that Socket.IO servers send each other", () => {
     expect(copyOf(value)).toEqual(value);
   });
 
+  test("an object that only inherits from an ArrayBuffer is not expanded to its `length` in bytes", () => {
+    // With Socket.IO's MessagePack parser, a client can create such an object with the key `__proto__`.
+    const forged: unknown = Object.setPrototypeOf({ length: 1_000 }, new ArrayBuffer(1));
+    expect(decodeValue(encodeValue({ forged }))).toEqual({ forged: { length: 1_000 } });
+  });
+
   test("a key with a lone surrogate or a byte order mark cannot be used to pollute Object.prototype", () => {
     const long = "x".repeat(100);
     for (const [key, lookalike] of [[`\ud800${long}`, `\ufffd${long}`], [`\ufeff${long}`, long]] as const) {
