@@ -2,6 +2,7 @@ import { Buffer } from "node:buffer";
 import { types } from "node:util";
 import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { FlotillaError } from "../lib/errors.ts";
 
 type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
@@ -86,6 +87,13 @@ function detach(value: unknown, depth: number, key: Key, attachments: Attachment
 /** Calls `toJSON()` if the value has this method, as `JSON.stringify()` does. Buffers are left unchanged. */
 function plainOf(value: unknown): unknown {
   if (typeof value !== "object" || value === null || isBytes(value)) return value;
+  // A client can forge a Buffer, too: see `isBytes()`. On Node 22, its `toJSON()` would create `length` elements.
+  if (value instanceof Buffer) {
+    throw new FlotillaError(
+      "malformed",
+      "cannot encode an object that inherits from a Buffer but is not one",
+    );
+  }
   return "toJSON" in value && typeof value.toJSON === "function" ? value.toJSON() : value;
 }
 

@@ -1138,6 +1138,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "an object that only inherits from an ArrayBuffer is not expanded to its `length` in bytes",
   },
   {
+    harm: "a forged Buffer in the `auth` of a Socket.IO client blocks its node",
+    file: "src/socket_io/values.ts",
+    guard: "value instanceof Buffer",
+    instead: "false",
+    testFile: "test/socket_io/values.test.ts",
+    testName: "an object that only inherits from a Buffer is refused before its toJSON() runs",
+  },
+  {
     harm: "long answers to fetchSockets() make a Socket.IO server drop its events",
     file: "src/link/frame_queue.ts",
     guard: "!budget.take(",

@@ -82,6 +82,11 @@ describe("values that Socket.IO servers send each other", () => {
     expect(decodeValue(encodeValue({ forged }))).toEqual({ forged: { length: 1_000 } });
   });
 
+  test("an object that only inherits from a Buffer is refused before its toJSON() runs", () => {
+    const forged: unknown = Object.setPrototypeOf({ length: 1_000 }, Buffer.alloc(1));
+    expect(() => encodeValue({ forged })).toThrow("inherits from a Buffer");
+  });
+
   test("a key with a lone surrogate or a byte order mark cannot be used to pollute Object.prototype", () => {
     const long = "x".repeat(100);
     for (const [key, lookalike] of [[`\ud800${long}`, `\ufffd${long}`], [`\ufeff${long}`, long]] as const) {
