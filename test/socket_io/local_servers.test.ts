@@ -106,12 +106,16 @@ test("a burst of events for many clients is handled over several turns of the ev
   expect(received).toEqual(["1", "2", "3", "4", "5"]);
 });
 
-/** Returns a function that passes a batch of messages from another node to `local`, and returns the outcome. */
-function receiver(local: LocalNamespace<string>): (...messages: string[]) => Promise<string> {
+/**
+ * Returns a function that passes a batch of messages from another node to `local`, and returns the outcome. The
+ * receiving node reads the time from `now`.
+ */
+function receiver(local: LocalNamespace<string>, now = () => 0): (...messages: string[]) => Promise<string> {
   const { cluster } = recorder();
+  const serving = { ...cluster.serving, clock: { ...systemClock, now } };
   let handle: (data: Bytes, from: { nodeId: string }) => unknown = () => {};
   const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
-  new LocalServers<string>({ ...cluster, onNodeRequest }).join(local);
+  new LocalServers<string>({ ...cluster, serving, onNodeRequest }).join(local);
   return (...messages) => {
     const batch = encodeCbor(messages.map((message) => ["other", "/", encodeValue(message)]));
     return codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
@@ -123,6 +127,15 @@ test("a node drops the events of other servers while 32 MiB of them wait for the
   const send = (): Promise<string> => receive("x".repeat(12_000_000));
   expect(await Promise.all([send(), send(), send()])).toEqual(["resolved", "resolved", "backpressure"]);
   expect(await send()).toBe("resolved");
+});
+
+test("the memory overhead of each waiting batch counts towards the limit for waiting events", async () => {
+  let targets = 1_000_000;
+  const receive = receiver({ namespace: "/", receive: () => undefined, countTargets: () => targets });
+  // The long batch leaves about 50,000 bytes free. The short batches have less than 10,000 bytes in total.
+  const outcomes = [receive("x".repeat(33_500_000)), ...Array.from({ length: 200 }, () => receive("short"))];
+  targets = 0;
+  expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["resolved", "backpressure"]));
 });
 
 test("events that are handled at once do not count towards the limit for waiting events", async () => {
@@ -138,6 +151,16 @@ test("events that affect no local client also count towards the budget of a turn
   expect(received).toBe(10_000);
   await outcome;
   expect(received).toBe(10_001);
+});
+
+test("a burst of events with slow listeners is handled over several turns of the event loop", async () => {
+  let received = 0;
+  // Each listener takes 60 ms.
+  const receive = receiver({ namespace: "/", receive: () => void received++ }, () => received * 60);
+  const outcome = receive("1", "2", "3");
+  expect(received).toBe(2);
+  await outcome;
+  expect(received).toBe(3);
 });
 
 test("an answer that fails while its batch waits for the next turn causes no unhandled rejection", async () => {
