@@ -304,7 +304,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     // A request that times out is removed from the queue, so it must last as long as the other server waits.
     const timeoutMs = timeoutOf(to.flags);
     const send = (values: readonly Bytes[]): Promise<unknown> =>
-      this.#cluster.requestNode(nodeId, acks, encodeCbor(values), { timeoutMs }).catch((thrown) => {
+      this.#servers.sendAcknowledgements(nodeId, acks, encodeCbor(values), timeoutMs).catch((thrown) => {
         if (!hasCode(thrown, "backpressure") && !hasCode(thrown, "too-large")) throw thrown;
         const warning = "acknowledgements for another Socket.IO server were lost";
         this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });

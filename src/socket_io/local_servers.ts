@@ -56,6 +56,11 @@ const BACKLOG_BYTES_MAX = 33_554_432;
  * for the batches that several peers send during a short pause of this node.
  */
 const BATCH_OVERHEAD_BYTES = 512;
+/**
+ * The maximum total size, in bytes, of the acknowledgements that are in flight to one node. They share a queue with
+ * the events for that node. Without this limit, a client could fill the queue, and the events would be dropped.
+ */
+const ACKNOWLEDGEMENTS_BYTES_MAX = 8_388_608;
 /** The warning that is logged if a server does not answer. */
 export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
@@ -114,6 +119,8 @@ export class LocalServers<Message> {
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
+  /** By nodeId. Has an entry only while acknowledgements are in flight to that node. */
+  readonly #acknowledgementBudgets = new Map<string, ByteBudget>();
   #stopListening: (() => void) | undefined;
   #batch: Envelope[] = [];
   #batchBytes = 0;
@@ -184,6 +191,21 @@ export class LocalServers<Message> {
       this.#logFailures(ANSWERS_MISSING, replies);
       return answersIn<Answer>(replies);
     });
+  }
+
+  /** Sends acknowledgements of clients with `requestNode()`. Rejects with `backpressure` if too many are in flight. */
+  async sendAcknowledgements(nodeId: string, topic: string, bytes: Bytes, timeoutMs: number): Promise<void> {
+    const budget = this.#acknowledgementBudgets.get(nodeId) ?? new ByteBudget(ACKNOWLEDGEMENTS_BYTES_MAX);
+    if (!budget.take(bytes.byteLength)) {
+      throw new FlotillaError("backpressure", "cannot send acknowledgements: too much data is waiting");
+    }
+    this.#acknowledgementBudgets.set(nodeId, budget);
+    try {
+      await this.#cluster.requestNode(nodeId, topic, bytes, { timeoutMs });
+    } finally {
+      budget.give(bytes.byteLength);
+      if (budget.used === 0) this.#acknowledgementBudgets.delete(nodeId);
+    }
   }
 
   /** Makes a shutdown wait for `delivery` if the last server closes first. `delivery` must not reject. */

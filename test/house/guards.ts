@@ -1146,6 +1146,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "an object that only inherits from a Buffer is refused before its toJSON() runs",
   },
   {
+    harm: "the acknowledgements of one Socket.IO client make its server drop events",
+    file: "src/socket_io/local_servers.ts",
+    guard: "new ByteBudget(ACKNOWLEDGEMENTS_BYTES_MAX)",
+    instead: "new ByteBudget(Infinity)",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "a client's long acknowledgements cannot fill the queue that its server needs for events",
+  },
+  {
     harm: "long answers to fetchSockets() make a Socket.IO server drop its events",
     file: "src/link/frame_queue.ts",
     guard: "!budget.take(",

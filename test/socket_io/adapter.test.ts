@@ -272,6 +272,28 @@ describe("acknowledgements of clients", () => {
     20_000,
   );
 
+  test("a client's long acknowledgements cannot fill the queue that its server needs for events", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, b] = servers.all;
+    const heard = heardBy([a], "news");
+    const callbacks: ((value: string) => void)[] = [];
+    b.client.on("report", (callback: (value: string) => void) => void callbacks.push(callback));
+    for (let count = 0; count < 20; count++) {
+      a.io.to(b.socket.id).timeout(PATIENCE_MS).emit("report", () => {});
+    }
+    await until("the client has all events", () => callbacks.length === 20);
+    servers.hub.block("b", "a");
+    for (const callback of callbacks) callback("x".repeat(900_000));
+    await new Promise((resolve) => {
+      b.socket.once("done", resolve);
+      b.client.emit("done");
+    });
+    b.io.to(a.socket.id).emit("news", "x".repeat(1_000_000));
+    servers.hub.heal();
+    await b.io.timeout(18_000).emitWithAck("settled");
+    expect(heard[0]?.length).toBe(1);
+  });
+
   test("a call with a timeout of 0 still reaches the other servers", async () => {
     await using servers = await three();
     const [a] = servers.all;
