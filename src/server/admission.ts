@@ -93,7 +93,7 @@ export type IdentityCopy =
   };
 
 /** Throws if a getter of `original` throws. Does not validate the properties. */
-export function copyOf(original: Identity): IdentityCopy {
+export function copyIdentity(original: Identity): IdentityCopy {
   const { connectionId, userId, channels, tags, expiresAt } = original;
   return {
     original,
@@ -139,8 +139,8 @@ export async function identify(
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);
   }
   if (authenticate === undefined) {
-    if (wished === null) return admitted(randomId(serving.random), false, copyOf({}));
-    if (serving.dev) return admitted(wished, true, copyOf({}));
+    if (wished === null) return admitted(randomId(serving.random), false, copyIdentity({}));
+    if (serving.dev) return admitted(wished, true, copyIdentity({}));
     return refused("unauthorized", CLOSE.unauthorized, "?id= needs authentication on this server");
   }
   const admission = await withDeadline(serving.clock, () => authenticate(request, remote))
@@ -187,7 +187,7 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
     const fields = { identity: shown(identity), properties: shown(names.join(", ")) };
     return invalid("has none of the expected properties", fields);
   }
-  const copy = copyOf(identity);
+  const copy = copyIdentity(identity);
   const { connectionId = randomId(serving.random), expiresAt = Infinity } = copy;
   if (!isConnectionId(connectionId)) {
     return invalid("has an invalid connectionId", {

@@ -15,7 +15,7 @@ import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { pausingClock } from "../../src/lib/server_clock.ts";
-import { copyOf } from "../../src/server/admission.ts";
+import { copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import { RawClient } from "../server/raw_client.ts";
@@ -76,7 +76,7 @@ describe("a client", () => {
       never,
       "alice",
       new FakeSink(clock.view()),
-      copyOf({}),
+      copyIdentity({}),
     );
     let code = "pending";
     void codeOf(channels.subscribe("news")).then((each) => void (code = each));
@@ -115,7 +115,7 @@ describe("a client", () => {
   ])("a client that sends %s in a request about channels gets an error", async (_, frame) => {
     const cluster = new FakeCluster();
     const sink = new FakeSink(cluster.clock);
-    const channels = new ClientChannels(cluster.serving, undefined, "alice", sink, copyOf({}));
+    const channels = new ClientChannels(cluster.serving, undefined, "alice", sink, copyIdentity({}));
     expect(["malformed", "other", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
@@ -126,7 +126,7 @@ describe("a client", () => {
       () => false,
       "alice",
       new FakeSink(cluster.clock),
-      copyOf({}),
+      copyIdentity({}),
     );
     const subscribe = (json: string) => codeOf(channels.answer(request(TOPIC.subscribe, json)));
     expect(await subscribe("[".repeat(10_000))).toBe("invalid-option");
@@ -161,7 +161,7 @@ describe("a client", () => {
       undefined,
       "alice",
       node.connect("alice"),
-      copyOf({}),
+      copyIdentity({}),
     );
     for (const channel of ["one", ["one"], "two"]) {
       await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
@@ -177,7 +177,7 @@ describe("a client", () => {
     const client = (id: string) => {
       const sink = new FakeSink(sim.clock);
       node.cluster.registerConnection(id, { userId: id }, sink);
-      const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, copyOf({}));
+      const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, copyIdentity({}));
       return (index: number): Promise<string> => {
         const frame = request(TOPIC.subscribe, JSON.stringify({ channel: `${index}` }));
         return sim.settle(codeOf(channels.answer(frame)));
@@ -209,8 +209,8 @@ describe("a client", () => {
       for (let index = 0; index < count; index++) await rights.check("publish", `${index}`);
       return calls;
     };
-    const eve = new ClientRights(serving, authorize, "eve", copyOf({}));
-    const alice = new ClientRights(serving, authorize, "alice", copyOf({}));
+    const eve = new ClientRights(serving, authorize, "eve", copyIdentity({}));
+    const alice = new ClientRights(serving, authorize, "alice", copyIdentity({}));
     budget.add(budget.bytesMax - 100 * RIGHT_BYTES);
     const usedBefore = budget.used;
     expect([await callsFor(eve, 164), await callsFor(eve, 164)]).toEqual([164, 0]);
@@ -230,9 +230,15 @@ describe("a client", () => {
     const { serving } = node.cluster;
     const alice = node.connect("alice", 125); // reads 1 Mbit/s
     await sim.settle(
-      new ClientChannels(serving, undefined, "alice", alice, copyOf({})).subscribe("room", true),
+      new ClientChannels(serving, undefined, "alice", alice, copyIdentity({})).subscribe("room", true),
     );
-    const mallory = new ClientChannels(serving, undefined, "mallory", node.connect("mallory"), copyOf({}));
+    const mallory = new ClientChannels(
+      serving,
+      undefined,
+      "mallory",
+      node.connect("mallory"),
+      copyIdentity({}),
+    );
     for (let round = 0; round < 5_000; round++) {
       void mallory.subscribe("room");
       await sim.clock.advance(round % 5 === 0 ? 1 : 0);
@@ -254,7 +260,7 @@ describe("a client", () => {
       undefined,
       "alice",
       node.connect("alice"),
-      copyOf({}),
+      copyIdentity({}),
     );
     const codes: string[] = [];
     for (let count = 0; count < 4; count++) {
@@ -277,7 +283,7 @@ describe("a client", () => {
     const now = (): number => sim.clock.now() + answeredAt.length * 100;
     const clock = pausingClock({ ...systemClock, now, timer: sim.clock.timer.bind(sim.clock) });
     const serving = { ...node.cluster.serving, clock };
-    const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), copyOf({}));
+    const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), copyIdentity({}));
     for (let count = 0; count < 10; count++) {
       void channels.answer(request(TOPIC.members, "room")).then(() => answeredAt.push(sim.clock.now()));
     }
@@ -294,7 +300,7 @@ describe("a client", () => {
       () => false,
       "eve",
       node.connect("eve"),
-      copyOf({}),
+      copyIdentity({}),
     );
     const codes: string[] = [];
     for (let count = 0; count < 100; count++) {
@@ -312,7 +318,7 @@ describe("a client", () => {
       const node = await sim.node("a", { channels: { room: { presence: presence === "on" } } });
       const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
       const clients = ids.map((id) =>
-        new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyOf({}))
+        new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyIdentity({}))
       );
       const room = node.cluster.channel("room");
       await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
@@ -335,7 +341,7 @@ describe("a client", () => {
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
     const clients = Array.from({ length: 50 }, (_, index) => `client-${index}`)
-      .map((id) => new ClientChannels(serving, undefined, id, node.connect(id), copyOf({})));
+      .map((id) => new ClientChannels(serving, undefined, id, node.connect(id), copyIdentity({})));
     await sim.settle(Promise.all(clients.map((client) => client.subscribe("room", true))));
     const mallory = node.connect("mallory");
     for (let count = 0; count < 1_000; count++) {
@@ -399,7 +405,7 @@ describe("a client", () => {
     const node = await sim.node("a");
     const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
     const clients = ids.map((id) =>
-      new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyOf({}))
+      new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyIdentity({}))
     );
     const room = node.cluster.channel("room");
     await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
@@ -469,7 +475,10 @@ describe("a client", () => {
     await sim.settle(Promise.all(ids.map((id) => node.cluster.channel("room").add(id))));
     const alice = node.connect("alice", 100);
     await sim.settle(
-      new ClientChannels(node.cluster.serving, undefined, "alice", alice, copyOf({})).subscribe("room", true),
+      new ClientChannels(node.cluster.serving, undefined, "alice", alice, copyIdentity({})).subscribe(
+        "room",
+        true,
+      ),
     );
     while (ids.length > 0) {
       for (const id of ids.splice(0, 100)) node.cluster.unregisterConnection(id);
@@ -503,12 +512,12 @@ describe("a client", () => {
       authorize,
       "eve",
       node.connect("eve"),
-      copyOf({}),
+      copyIdentity({}),
     );
     await sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => channels.subscribe(`${index}`))),
     );
-    const renewed = channels.renewed(copyOf({}));
+    const renewed = channels.renewed(copyIdentity({}));
     await sim.clock.runUntil(() => checks > 1_000);
     expect(checks).toBeLessThan(1_200);
     await sim.settle(renewed);
@@ -528,7 +537,7 @@ describe("a client", () => {
     }
     const subscribed: string[] = [];
     const watch = (id: string, names: string[]): Promise<unknown> => {
-      const channels = new ClientChannels(serving, undefined, id, node.connect(id), copyOf({}));
+      const channels = new ClientChannels(serving, undefined, id, node.connect(id), copyIdentity({}));
       return Promise.all(names.map((name) => channels.subscribe(name, true).then(() => subscribed.push(id))));
     };
     const eve = watch("eve", rooms.slice(1).map(({ name }) => name));
@@ -547,7 +556,13 @@ describe("a client", () => {
     const names = Array.from({ length: 100 }, (_, index) => `${index}`);
     b.connect("bob");
     await sim.settle(Promise.all(names.slice(50).map((name) => b.cluster.channel(name).add("bob"))));
-    const alice = new ClientChannels(a.cluster.serving, undefined, "alice", a.connect("alice"), copyOf({}));
+    const alice = new ClientChannels(
+      a.cluster.serving,
+      undefined,
+      "alice",
+      a.connect("alice"),
+      copyIdentity({}),
+    );
     let packets = 0;
     sim.hub.tap(() => void packets++);
     await sim.settle(Promise.all(names.map((name) => alice.subscribe(name, true))));
@@ -560,7 +575,7 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
-    const eve = new ClientChannels(serving, undefined, "eve", node.connect("eve"), copyOf({}));
+    const eve = new ClientChannels(serving, undefined, "eve", node.connect("eve"), copyIdentity({}));
     const subscribing = eve.subscribe("room", true);
     eve.ended();
     await sim.settle(subscribing);
@@ -572,13 +587,13 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
     const sink = node.connect("eve");
-    const channels = new ClientChannels(node.cluster.serving, () => true, "eve", sink, copyOf({}));
+    const channels = new ClientChannels(node.cluster.serving, () => true, "eve", sink, copyIdentity({}));
     await sim.settle(
       Promise.all(Array.from({ length: 200 }, (_, index) => channels.subscribe(`${index}`))),
     );
     const codes: (number | undefined)[] = [];
     for (const length of [16, 16, 17]) {
-      await sim.settle(Promise.all(Array.from({ length }, () => channels.renewed(copyOf({})))));
+      await sim.settle(Promise.all(Array.from({ length }, () => channels.renewed(copyIdentity({})))));
       codes.push(sink.closedWith?.code);
     }
     expect(codes).toEqual([undefined, undefined, 1011]);
@@ -724,7 +739,7 @@ describe("a node on which 20,000 channel requests wait", () => {
     const authorize = ({ name }: { name: string }) => name === "lobby" || verdict.promise;
     const client = (id: string) => {
       const sink = node.connect(id);
-      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, copyOf({}));
+      const channels = new ClientChannels(node.cluster.serving, authorize, id, sink, copyIdentity({}));
       const ask = (topic: keyof typeof PAYLOADS, count: number, data = PAYLOADS[topic]("room")) =>
         Promise.all(
           Array.from({ length: count }, () => codeOf(channels.answer(request(TOPIC[topic], data)))),
@@ -792,7 +807,7 @@ describe("a node on which 20,000 channel requests wait", () => {
     for (const name of names(400)) void eve.ask("subscribe", 1, PAYLOADS.subscribe(name));
     const codes: number[] = [];
     eve.sink.close = (code) => void codes.push(code);
-    void eve.channels.renewed(copyOf({}));
+    void eve.channels.renewed(copyIdentity({}));
     await sim.clock.advance(100);
     // The node closes the socket once and skips the remaining checks. Refusing each channel would block the
     // node.

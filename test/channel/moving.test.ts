@@ -5,7 +5,7 @@ import { encodePublish, encodeRequest, TOPIC } from "../../src/client_protocol.t
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
-import { copyOf } from "../../src/server/admission.ts";
+import { copyIdentity } from "../../src/server/admission.ts";
 import { opener } from "../../src/server/clients.ts";
 import { MemoryHub } from "../../transports/memory.ts";
 import { openClient } from "../support/open_client.ts";
@@ -94,7 +94,7 @@ test("a node that shuts down while joining does not close a subscribing client a
   const open = opener(
     cluster,
     {},
-    { admitted: true, connectionId: "ann", ownId: false, identity: copyOf({}) },
+    { admitted: true, connectionId: "ann", ownId: false, identity: copyIdentity({}) },
     {
       url: "ws://b/ws?channel=news",
       headers: new Headers(),

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
 import { encodePublish, encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
-import { admissionOf, copyOf } from "../../src/server/admission.ts";
+import { admissionOf, copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { Expiry } from "../../src/server/expiry.ts";
@@ -34,7 +34,7 @@ async function world(
   const node = await sim.node("a", { logger, channels: { "room:*": { presence: true } } });
   await sim.clock.runUntil(() => node.cluster.ready);
   const sink = node.connect("alice");
-  const channels = new ClientChannels(node.cluster.serving, authorize, "alice", sink, copyOf(identity));
+  const channels = new ClientChannels(node.cluster.serving, authorize, "alice", sink, copyIdentity(identity));
   return {
     sim,
     node,
@@ -68,7 +68,7 @@ function expiryOf(
 ): Expiry {
   const { serving } = node.cluster;
   return new Expiry(NO_EVENTS, Object.assign(sink, { terminate: () => {} }), {
-    identity: copyOf({ connectionId: "alice", expiresAt: node.clock.wallTime() + 1_000 }),
+    identity: copyIdentity({ connectionId: "alice", expiresAt: node.clock.wallTime() + 1_000 }),
     url: "ws://node.test/ws?app=1&app=2&token=first",
     headers: new Headers(),
     identify: async (request) => admissionOf(await authenticate(request), null, serving),
@@ -157,7 +157,7 @@ describe("a client", () => {
       sleep(it.node.clock, action === "subscribe" ? 20 : 1).then(() => true)
     );
     await it.sim.settle(it.channels.subscribe("room:1"));
-    void it.channels.renewed(copyOf({}));
+    void it.channels.renewed(copyIdentity({}));
     void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
     const list = it.request(TOPIC.members, "room:1");
     await it.sim.clock.advance(10);
@@ -172,7 +172,7 @@ describe("a client", () => {
     const answers = [new Promise<boolean>(() => {})];
     await using it = await world(() => answers.shift() ?? true);
     const first = codeOf(it.channels.subscribe("news"));
-    await it.sim.settle(it.channels.renewed(copyOf({})));
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
     await it.sim.settle(it.channels.subscribe("news"));
     expect([await it.sim.settle(first), await it.members("news")]).toEqual(["handler-failed", ["alice"]]);
   });
@@ -253,7 +253,7 @@ test.each<[string, unknown]>([
 test("a client cannot subscribe if the server has neither authorize nor the option `dev`", async () => {
   await using it = await world(() => true);
   const serving = { ...it.node.cluster.serving, dev: false };
-  const channels = new ClientChannels(serving, undefined, "alice", it.sink, copyOf({}));
+  const channels = new ClientChannels(serving, undefined, "alice", it.sink, copyIdentity({}));
   expect(await codeOf(it.sim.settle(channels.subscribe("news")))).toBe("unauthorized");
   expect(await it.members("news")).toEqual([]);
 });
@@ -269,7 +269,7 @@ describe("new credentials", () => {
       await using it = await world(() => answers.shift() ?? fail());
       await it.sim.settle(it.channels.subscribe("news"));
       for (let renewal = 0; renewal < 3; renewal++) {
-        void it.channels.renewed(copyOf({}));
+        void it.channels.renewed(copyIdentity({}));
         await it.sim.clock.advance(4_000);
       }
       expect(it.sink.closedWith?.code).toBe(1011);
@@ -282,21 +282,21 @@ describe("new credentials", () => {
     await it.sim.settle(it.channels.subscribe("news"));
     const late = Promise.withResolvers<boolean>();
     answers.push(late.promise);
-    const renewing = it.channels.renewed(copyOf({}));
+    const renewing = it.channels.renewed(copyIdentity({}));
     it.node.cluster.unregisterConnection("alice", it.sink);
     late.resolve(false);
     expect(await codeOf(renewing)).toBe("resolved");
     answers.push(Promise.resolve(true));
     const next = it.node.connect("alice");
     await it.sim.settle(it.node.cluster.channel("news").add("alice"));
-    await it.sim.settle(it.channels.renewed(copyOf({})));
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect([await it.members("news"), next.closedWith]).toEqual([["alice"], undefined]);
   });
 
   test("a renewal updates a client's subscriptions to match the channels listed in the new credentials", async () => {
     await using it = await world(() => false, { channels: { old: {}, both: {} } });
     for (const name of ["old", "both"]) await it.sim.settle(it.channels.subscribe(name));
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: { both: {}, new: { info: 1 } } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { both: {}, new: { info: 1 } } })));
     expect([await it.members("old"), await it.members("both"), await it.members("new")]).toEqual([
       [],
       ["alice"],
@@ -309,7 +309,9 @@ describe("new credentials", () => {
     await using it = await world(() => false, { channels });
     it.channels.removedFrom("removed", "application");
     it.channels.removedFrom("new", "application");
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: Object.assign(channels, { new: {} }) })));
+    await it.sim.settle(
+      it.channels.renewed(copyIdentity({ channels: Object.assign(channels, { new: {} }) })),
+    );
     expect([await it.members("new"), await it.members("removed")]).toEqual([["alice"], []]);
   });
 
@@ -318,7 +320,7 @@ describe("new credentials", () => {
       identity.tags === undefined || sleep(it.node.clock, 1_000).then(() => name !== "secret")
     );
     for (const name of ["a", "b", "secret"]) await it.sim.settle(it.channels.subscribe(name));
-    void it.channels.renewed(copyOf({ tags: {} }));
+    void it.channels.renewed(copyIdentity({ tags: {} }));
     await it.sim.clock.advance(1_500);
     expect(await it.members("secret")).toEqual([]);
   });
@@ -328,7 +330,7 @@ describe("new credentials", () => {
     await it.sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
     );
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: { new: {} } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
     expect(await it.members("new")).toEqual(["alice"]);
   });
 
@@ -337,7 +339,7 @@ describe("new credentials", () => {
     await it.sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
     );
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: { new: {} } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
     expect(await it.members("new")).toEqual([]);
     expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
   });
@@ -347,7 +349,7 @@ describe("new credentials", () => {
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
     const renewed: unknown[] = [];
     let userId = "ann";
-    const identity = () => copyOf({ userId, expiresAt: clock.wallTime() + 200_000 });
+    const identity = () => copyIdentity({ userId, expiresAt: clock.wallTime() + 200_000 });
     const expiry = new Expiry(NO_EVENTS, sink, {
       identity: identity(),
       url: "ws://node.test/ws",
@@ -394,7 +396,7 @@ describe("new credentials", () => {
       );
       await it.sim.settle(it.channels.subscribe("room:1", true));
       for (let renewal = 0; renewal < 20; renewal++) {
-        void it.channels.renewed(copyOf({ tags: {} }));
+        void it.channels.renewed(copyIdentity({ tags: {} }));
         await it.sim.clock.advance(1_000);
       }
       expect(it.sink.closedWith?.code).toBe(1011);
@@ -448,7 +450,7 @@ describe("new credentials", () => {
     });
     const subscribing = it.channels.subscribe("room:1", true);
     await it.sim.clock.advance(1);
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: { "room:1": { info: "reader" } } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { "room:1": { info: "reader" } } })));
     old.resolve(true);
     await it.sim.settle(subscribing);
     expect(await it.node.cluster.channel("room:1").members()).toMatchObject([{ info: "reader" }]);
@@ -459,7 +461,7 @@ describe("new credentials", () => {
     const answers = [true];
     await using it = await world(() => answers.shift() ?? late.promise);
     await it.sim.settle(it.channels.subscribe("news"));
-    const renewing = it.channels.renewed(copyOf({}));
+    const renewing = it.channels.renewed(copyIdentity({}));
     await it.request(TOPIC.unsubscribe, "news");
     await it.sim.settle(it.node.cluster.channel("news").add("alice"));
     late.resolve(false);
@@ -473,9 +475,9 @@ describe("new credentials", () => {
       await using it = await world(() => false, granting);
       Object.assign(it.sink, { removedFrom: it.channels.removedFrom.bind(it.channels) });
       await it.sim.settle(it.channels.subscribe("news"));
-      const refused = it.channels.renewed(copyOf({}));
+      const refused = it.channels.renewed(copyIdentity({}));
       for (let passed = 0; passed < microtasks; passed++) await Promise.resolve();
-      await it.sim.settle(Promise.all([refused, it.channels.renewed(copyOf(granting))]));
+      await it.sim.settle(Promise.all([refused, it.channels.renewed(copyIdentity(granting))]));
       expect(await it.members("news")).toEqual(["alice"]);
     }
   });
@@ -491,7 +493,7 @@ describe("new credentials", () => {
     mayWatch = false;
     // Each renewal arrives while `authorize` decides on `presence` for the previous one.
     for (let renewals = 0; renewals < 100; renewals++) {
-      void it.channels.renewed(copyOf({}));
+      void it.channels.renewed(copyIdentity({}));
       await it.sim.clock.advance(400);
     }
     expect(await it.members("room:1")).toEqual([]);
@@ -504,7 +506,7 @@ describe("new credentials", () => {
     Object.assign(it.sink, { removedFrom: it.channels.removedFrom.bind(it.channels) });
     await it.sim.settle(it.channels.subscribe("room:1", true));
     mayWatch = false;
-    await it.sim.settle(it.channels.renewed(copyOf(identity)));
+    await it.sim.settle(it.channels.renewed(copyIdentity(identity)));
     expect(await it.members("room:1")).toEqual([]);
     await it.sim.settle(it.channels.subscribe("room:1"));
     expect(await it.members("room:1")).toEqual(["alice"]);
@@ -515,7 +517,9 @@ describe("new credentials", () => {
       await using it = await world(() => false);
       const request = codeOf(it.channels.subscribe("news"));
       for (let passed = 0; passed < microtasks; passed++) await Promise.resolve();
-      await it.sim.settle(Promise.all([request, it.channels.renewed(copyOf({ channels: { news: {} } }))]));
+      await it.sim.settle(
+        Promise.all([request, it.channels.renewed(copyIdentity({ channels: { news: {} } }))]),
+      );
       expect(await it.members("news")).toEqual(["alice"]);
     }
   });
@@ -524,10 +528,10 @@ describe("new credentials", () => {
     await using it = await world(() => true, { channels: { "room:1": { info: "admin" } } });
     const room = it.node.cluster.channel("room:1");
     await it.sim.settle(it.channels.subscribe("room:1"));
-    await it.sim.settle(it.channels.renewed(copyOf({})));
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect(await room.members()).toMatchObject([{ info: null }]);
     await it.sim.settle(room.add("alice", { info: "guest" }));
-    await it.sim.settle(it.channels.renewed(copyOf({})));
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect(await room.members()).toMatchObject([{ info: "guest" }]);
   });
 
@@ -536,7 +540,7 @@ describe("new credentials", () => {
     async (_, info) => {
       await using it = await world(() => ({ info }), { channels: { news: { info: "admin" } } });
       await it.sim.settle(it.channels.subscribe("news"));
-      await it.sim.settle(it.channels.renewed(copyOf({})));
+      await it.sim.settle(it.channels.renewed(copyIdentity({})));
       expect(await it.members("news")).toEqual([]);
     },
   );
@@ -547,7 +551,7 @@ describe("new credentials", () => {
     await using it = await world(() => answers.shift() ?? Promise.resolve(true));
     const subscribing = it.request(TOPIC.subscribe, { channel: "news" });
     await it.sim.clock.advance(1);
-    const renewing = it.channels.renewed(copyOf({}));
+    const renewing = it.channels.renewed(copyIdentity({}));
     await it.sim.settle(renewing);
     old.resolve(false);
     expect(await codeOf(it.sim.settle(subscribing))).toBe("resolved");
@@ -558,9 +562,9 @@ describe("new credentials", () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
     await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: { "room:1": {} } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { "room:1": {} } })));
     maySee = false;
-    await it.sim.settle(it.channels.renewed(copyOf({})));
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect(await it.members("room:1")).toEqual([]);
   });
 
@@ -570,7 +574,7 @@ describe("new credentials", () => {
     await it.sim.settle(it.channels.subscribe("room:1", true));
     await it.sim.settle(it.channels.subscribe("room:1", false));
     maySee = false;
-    await it.sim.settle(it.channels.renewed(copyOf({})));
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect(await it.members("room:1")).toEqual([]);
   });
 
@@ -578,7 +582,7 @@ describe("new credentials", () => {
     const answers = [true];
     await using it = await world(() => answers.shift() ?? sleep(it.node.clock, 10).then(() => false));
     await it.sim.settle(it.channels.subscribe("news"));
-    void it.channels.renewed(copyOf({}));
+    void it.channels.renewed(copyIdentity({}));
     for (let removal = 0; removal < 10; removal++) {
       it.channels.removedFrom("other", "application");
       await it.sim.clock.advance(4);
@@ -593,7 +597,7 @@ describe("new credentials", () => {
     });
     await it.sim.settle(it.node.cluster.channel("news").add("alice"));
     const first = it.request(TOPIC.publish, encodePublish("news", "1"));
-    await it.channels.renewed(copyOf({}));
+    await it.channels.renewed(copyIdentity({}));
     const second = it.request(TOPIC.publish, encodePublish("news", "2"));
     await it.sim.settle(Promise.all([first, second]));
     expect(it.sink.received).toEqual(["1", "2"]);
@@ -603,7 +607,7 @@ describe("new credentials", () => {
     await using it = await world(() => false, { channels: { news: {} } });
     await it.sim.settle(it.channels.subscribe("news"));
     await it.request(TOPIC.unsubscribe, "news");
-    await it.sim.settle(it.channels.renewed(copyOf({ channels: { news: {} } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { news: {} } })));
     expect(await it.members("news")).toEqual([]);
   });
 });

@@ -237,8 +237,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients take over the connections of others with ?id=",
     file: "src/server/admission.ts",
-    guard: "if (serving.dev) return admitted(wished, true, copyOf({}));",
-    instead: "if (wished !== null) return admitted(wished, true, copyOf({}));",
+    guard: "if (serving.dev) return admitted(wished, true, copyIdentity({}));",
+    instead: "if (wished !== null) return admitted(wished, true, copyIdentity({}));",
     testFile: "test/server/clients.test.ts",
     testName:
       "a client that chooses its connectionId with ?id= is closed with 4001 if neither `authenticate` nor `dev` is set",

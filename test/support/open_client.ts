@@ -1,5 +1,5 @@
 import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
-import { copyOf } from "../../src/server/admission.ts";
+import { copyIdentity } from "../../src/server/admission.ts";
 import { type ClientHandlers, opener } from "../../src/server/clients.ts";
 import type { Identity, ServedCluster } from "../../src/server/serving.ts";
 
@@ -20,7 +20,7 @@ export function openClient(
 ): SocketEvents {
   const { isSdk, ownId = false, identity = {}, handlers = {} } = options;
   const socket = options.socket ?? { bufferedBytes: 0, send: () => true, close() {}, terminate() {} };
-  const admission = { admitted: true, connectionId, ownId, identity: copyOf(identity) } as const;
+  const admission = { admitted: true, connectionId, ownId, identity: copyIdentity(identity) } as const;
   const arrival = {
     url: "ws://a/ws",
     headers: new Headers(),
