@@ -18,6 +18,7 @@ import { pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
+import type { RouteOptions } from "../../src/server/serving.ts";
 import { RawClient } from "../server/raw_client.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -25,11 +26,16 @@ import { FakeSink } from "../support/fake_sink.ts";
 import { openClient } from "../support/open_client.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
-import { SimCluster } from "../support/sim_cluster.ts";
+import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
 
 function request(topic: number, data: string | Uint8Array<ArrayBuffer>): RequestFrame {
   return { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12), topic, data };
+}
+
+/** Connects a client without an identity to `node`, and returns the handler of its channel requests. */
+function clientOf(node: SimClusterNode, id: string, authorize?: RouteOptions["authorize"]): ClientChannels {
+  return new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), copyIdentity({}));
 }
 
 describe("a client", () => {
@@ -156,13 +162,7 @@ describe("a client", () => {
   test("a client cannot bypass connectionChannelsMax by sending an array as a channel name", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { connectionChannelsMax: 1 });
-    const channels = new ClientChannels(
-      node.cluster.serving,
-      undefined,
-      "alice",
-      node.connect("alice"),
-      copyIdentity({}),
-    );
+    const channels = clientOf(node, "alice");
     for (const channel of ["one", ["one"], "two"]) {
       await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
     }
@@ -255,13 +255,7 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);
-    const channels = new ClientChannels(
-      node.cluster.serving,
-      undefined,
-      "alice",
-      node.connect("alice"),
-      copyIdentity({}),
-    );
+    const channels = clientOf(node, "alice");
     const codes: string[] = [];
     for (let count = 0; count < 4; count++) {
       void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
@@ -295,13 +289,7 @@ describe("a client", () => {
   test("a node refuses the members() calls of a client without rights at once, instead of queuing them", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
-    const channels = new ClientChannels(
-      node.cluster.serving,
-      () => false,
-      "eve",
-      node.connect("eve"),
-      copyIdentity({}),
-    );
+    const channels = clientOf(node, "eve", () => false);
     const codes: string[] = [];
     for (let count = 0; count < 100; count++) {
       void codeOf(channels.answer(request(TOPIC.members, "room"))).then((code) => codes.push(code));
@@ -317,9 +305,7 @@ describe("a client", () => {
       const sim = new SimCluster(3);
       const node = await sim.node("a", { channels: { room: { presence: presence === "on" } } });
       const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
-      const clients = ids.map((id) =>
-        new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyIdentity({}))
-      );
+      const clients = ids.map((id) => clientOf(node, id));
       const room = node.cluster.channel("room");
       await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
       const lengths: number[] = [];
@@ -404,9 +390,7 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
     const ids = Array.from({ length: 100 }, (_, index) => `client-${index}`);
-    const clients = ids.map((id) =>
-      new ClientChannels(node.cluster.serving, undefined, id, node.connect(id), copyIdentity({}))
-    );
+    const clients = ids.map((id) => clientOf(node, id));
     const room = node.cluster.channel("room");
     await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
     // Each query builds a list, which stays in memory until its clients are answered.
@@ -507,13 +491,7 @@ describe("a client", () => {
     const node = await sim.node("a");
     let checks = 0;
     const authorize = (): boolean => ++checks <= 1_000;
-    const channels = new ClientChannels(
-      node.cluster.serving,
-      authorize,
-      "eve",
-      node.connect("eve"),
-      copyIdentity({}),
-    );
+    const channels = clientOf(node, "eve", authorize);
     await sim.settle(
       Promise.all(Array.from({ length: 1_000 }, (_, index) => channels.subscribe(`${index}`))),
     );
@@ -548,7 +526,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node sends its peers a client's simultaneous presence subscriptions together", async () => {
+  test("a node batches a client's concurrent presence subscriptions when it sends them to its peers", async () => {
     const sim = new SimCluster(3);
     const options = { channels: { "*": { presence: true } } };
     const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
