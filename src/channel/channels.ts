@@ -54,7 +54,7 @@ const TURN_SUBSCRIPTIONS = 100;
 const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
-/** How many members the channels that `paceWatch()` admits in one turn may have in total. */
+/** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
  * The shortest time between two rounds of `missed` frames, in ms. A node that was cut off reconnects to all its

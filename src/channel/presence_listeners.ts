@@ -8,7 +8,7 @@ type Listener = (event: PresenceEvent, member: Member) => void;
 
 interface Group {
   readonly listeners: Set<Listener>;
-  /** A copy of `listeners`, which the events share until a listener is added. */
+  /** A snapshot of `listeners`. Events share it until a listener is added or removed. */
   copy: Listener[] | undefined;
   readonly unwatch: Unsubscribe;
 }

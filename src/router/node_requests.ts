@@ -73,7 +73,7 @@ interface Question {
 
 interface RequestPeer {
   readonly queue: FrameQueue;
-  /** Limits the replies in `queue`. With one limit for all frames, long replies would crowd out this node's requests. */
+  /** A separate limit for the replies in `queue`, so that long replies cannot use up the room for requests. */
   readonly replyBudget: ByteBudget;
   /** The topics that the peer has said it does not handle. */
   readonly unhandled: Set<string>;

@@ -418,8 +418,8 @@ export class ClientChannels {
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
     await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch((thrown) => {
-      // Other errors leave no subscription that would have to end. No request waits for an answer, so only the
-      // log can show that the client is in too many channels.
+      // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
+      // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
       if (!hasCode(thrown, "backpressure")) return;
       this.#serving.logger.error("cannot subscribe a client to a channel of its renewed identity", {
         connectionId: this.#connectionId,

@@ -39,7 +39,7 @@ export class ClientRights {
   /** How many of the cached rights are counted in the node's `rightsBudget`. */
   #budgeted = 0;
   #hasEnded = false;
-  /** By channel. The cache cannot show whether an answer is stale, because it may evict a pending right. */
+  /** The waiting checks, by channel. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
   /** How many times the client has sent new credentials. */
   #renewals = 0;

@@ -99,7 +99,7 @@ function plainOf(value: unknown): unknown {
 
 function isBytes(value: object): value is Binary {
   // `instanceof` is not enough. With the MessagePack parser, a client can send an object that inherits from an
-  // ArrayBuffer, and `new Uint8Array()` would expand that object to any `length` that the client chooses.
+  // ArrayBuffer and has a huge `length`. `new Uint8Array()` would then allocate and fill that many bytes.
   return ArrayBuffer.isView(value) || (value instanceof ArrayBuffer && types.isArrayBuffer(value));
 }
 

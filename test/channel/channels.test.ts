@@ -1780,7 +1780,7 @@ describe("a node that does not answer", () => {
     expect(missed(bob.received)).toBe(0);
   });
 
-  test("if a node reconnects to many peers at once, its SDK clients get only two `missed` frames", async () => {
+  test("if a node reconnects to many peers at once, its SDK clients get two `missed` frames, not one per peer", async () => {
     await using it = await world();
     const { sim, a } = it;
     for (const nodeId of ["d", "e"]) await sim.node(nodeId);

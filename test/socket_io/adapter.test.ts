@@ -424,7 +424,7 @@ describe("sockets of other servers", () => {
     expect((await lateFetch()).found).toBe(1);
   });
 
-  test("fetchSockets() logs a warning if a busy server gives up before the caller has timed out", async () => {
+  test("fetchSockets() logs a warning if a busy server drops the call before the caller times out", async () => {
     expect((await lateFetch()).warnings).toEqual(["answers of other Socket.IO servers are missing"]);
   });
 
