@@ -369,16 +369,13 @@ export class Channels {
   }
 
   /**
-   * Runs a job whose steps admit subscriptions to `join` and `leave` events, and yield their `watchCostOf()`. All
-   * clients of this node share one budget per turn.
+   * Resolves when a client may subscribe to the `join` and `leave` events of channel `name`, usually at once. For a
+   * channel's first watcher, this node must read all members. Such reads are spread over turns of the event loop,
+   * in which the clients take turns. A request that is no longer wanted has no cost.
    */
-  paceWatch(job: Job): void {
-    this.#watchJobs.run(job);
-  }
-
-  /** Returns how many members this node must read for a new watcher of a channel. Only the first one has a cost. */
-  watchCostOf(name: string): number {
-    return this.#audiences.presenceOf(name)?.watchCost() ?? 0;
+  async paceWatch(sink: ConnectionSink, name: string, isWanted: () => boolean): Promise<void> {
+    const cost = (): number => isWanted() ? this.#audiences.presenceOf(name)?.watchCost() ?? 0 : 0;
+    if (cost() > 0) await this.#watchJobs.call(() => ({ result: undefined, cost: cost() }), sink);
   }
 
   /**

@@ -60,10 +60,6 @@ export class MemberLists {
   readonly #feeds: Feeds;
   /** For each channel, the query in flight for its member list, and the next query if one is queued. */
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
-  /** The tail of each channel's queue of member lists to encode as JSON. */
-  readonly #lastTexts = new Map<string, Promise<string>>();
-  /** The tail of each channel's queue of member lists to copy for the application. */
-  readonly #lastCopies = new Map<string, Promise<void>>();
   #waitingMembers = 0;
 
   constructor(
@@ -102,8 +98,7 @@ export class MemberLists {
     }
     this.#waitingMembers += count;
     // Counts again, because the channel may have grown during the wait.
-    const enqueue = (): Promise<void> => this.#copies.call(() => ({ result: undefined, cost: countNow() }));
-    await afterLast(this.#lastCopies, name, enqueue);
+    await this.#copies.call(() => ({ result: undefined, cost: countNow() }), name);
     this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();
@@ -121,24 +116,22 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;
-    const enqueue = (): Promise<string> =>
-      this.#encodings.call(() => {
-        checkWanted();
-        // Sends the pending `join` and `leave` events first, because the list already includes these changes.
-        const events = this.#feeds.flush(name, sink);
-        const text = JSON.stringify(presence?.members() ?? listed);
-        return { result: text, cost: text.length + events * EVENT_CHARACTERS };
-      });
-    return await afterLast(this.#lastTexts, name, enqueue);
+    return await this.#encodings.call(() => {
+      checkWanted();
+      // Sends the pending `join` and `leave` events first, because the list already includes these changes.
+      const events = this.#feeds.flush(name, sink);
+      const text = JSON.stringify(presence?.members() ?? listed);
+      return { result: text, cost: text.length + events * EVENT_CHARACTERS };
+    }, name);
   }
 
   /**
-   * Queries a channel's members once the lists that are queued now have been encoded. The clients that ask in
+   * Queries a channel's members once its queued lists have been encoded. The clients that ask in
    * the meantime share the query. A query that needs no other node ends at once, so without this wait, each
    * client would make its own query and keep its own list in memory.
    */
   async #listingInTurn(name: string): Promise<Member[]> {
-    await this.#lastTexts.get(name)?.catch(() => {});
+    await this.#encodings.spend(0, name);
     return await this.#sharedListing(name);
   }
 
@@ -211,23 +204,5 @@ export class MemberLists {
       last = number;
     }
     return { members, next: null };
-  }
-}
-
-/**
- * Calls `enqueue` once the previous call for the channel `name` has finished. All channels share one queue. Each
- * channel has at most one member list in that queue, so many calls for one channel cannot starve the other channels.
- */
-async function afterLast<Result>(
-  tails: Map<string, Promise<Result>>,
-  name: string,
-  enqueue: () => Promise<Result>,
-): Promise<Result> {
-  const tail = tails.get(name)?.then(enqueue, enqueue) ?? enqueue();
-  tails.set(name, tail);
-  try {
-    return await tail;
-  } finally {
-    if (tails.get(name) === tail) tails.delete(name);
   }
 }

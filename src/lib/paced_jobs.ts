@@ -15,6 +15,8 @@ export class PacedJobs {
   readonly #clock: Pick<Clock, "timer">;
   readonly #turnBudget: number;
   readonly #jobs = new Deque<Job>();
+  /** The waiting calls of each group. Each call returns its cost. */
+  readonly #groups = new Map<unknown, Deque<() => number>>();
   /** The cost of the steps in the current turn. */
   #spent = 0;
   /** How much `extend()` has added to the budget of the next turn. */
@@ -34,31 +36,50 @@ export class PacedJobs {
   /**
    * Calls `work` in a turn that has budget left, and deducts the `cost` that it returns from that budget. Resolves
    * with its `result`, or rejects if it throws.
+   *
+   * The calls of one `group` run in order, as the steps of one job. So a group with many calls cannot starve the
+   * other groups. By default, each call is a job of its own.
    */
-  call<Result>(work: () => { readonly result: Result; readonly cost: number }): Promise<Result> {
-    const { promise, resolve, reject } = Promise.withResolvers<Result>();
-    const next = (): IteratorReturnResult<number> => {
-      try {
-        const { result, cost } = work();
-        resolve(result);
-        return { done: true, value: cost };
-      } catch (thrown) {
-        reject(thrown);
-        return { done: true, value: 0 };
-      }
-    };
-    this.run({ next });
-    return promise;
+  call<Result>(
+    work: () => { readonly result: Result; readonly cost: number },
+    group: unknown = {},
+  ): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      this.#enqueue(group, () => {
+        try {
+          const { result, cost } = work();
+          resolve(result);
+          return cost;
+        } catch (thrown) {
+          reject(thrown);
+          return 0;
+        }
+      });
+    });
   }
 
-  /** Waits for a turn that has budget left, and deducts `cost` from that budget. */
-  spend(cost: number): Promise<void> {
-    return this.call(() => ({ result: undefined, cost }));
+  /** Waits for a turn that has budget left, and deducts `cost` from that budget. For `group`, see `call()`. */
+  spend(cost: number, group?: unknown): Promise<void> {
+    return this.call(() => ({ result: undefined, cost }), group);
   }
 
   /** If jobs are waiting, adds `cost` to the budget of the next turn. */
   extend(cost: number): void {
     if (this.#jobs.size > 0) this.#extra += cost;
+  }
+
+  #enqueue(group: unknown, call: () => number): void {
+    const calls = this.#groups.get(group) ?? new Deque();
+    calls.pushBack(call);
+    if (this.#groups.has(group)) return;
+    this.#groups.set(group, calls);
+    const next = (): IteratorResult<number, number> => {
+      const value = calls.popFront()?.() ?? 0;
+      const done = calls.size === 0;
+      if (done) this.#groups.delete(group);
+      return { done, value };
+    };
+    this.run({ next });
   }
 
   #work(budget = this.#turnBudget): void {

@@ -52,12 +52,6 @@ interface Wish {
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
-/** A subscription to `join` and `leave` events that waits until the node has time to read the channel's members. */
-interface WaitingWatch {
-  readonly admit: () => void;
-  readonly cost: () => number;
-}
-
 /** A client's unanswered requests for the member list of one channel. */
 interface Listings {
   /** Starts one request per turn of the event loop. */
@@ -88,8 +82,6 @@ export class ClientChannels {
   #openWeight = 0;
   /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
   #pacedJobs = 0;
-  /** The waiting calls of `#paceWatch()`. Set while this client has a job for them in the node's queue. */
-  #watches: Set<WaitingWatch> | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -333,7 +325,7 @@ export class ClientChannels {
       wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
       if (presence) {
         await this.#rights.check("presence", channel, onRefused);
-        await this.#paceWatch(channel, wish);
+        await this.#serving.channels.paceWatch(this.#sink, channel, () => this.#isWanted(channel, wish));
       }
     } finally {
       decision?.resolve();
@@ -350,31 +342,6 @@ export class ClientChannels {
   /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */
   #isWanted(channel: string, wish: Wish): boolean {
     return !this.#hasEnded && this.#subscribed.get(channel) === wish;
-  }
-
-  /**
-   * Resolves when the node has time to read the members of `channel`: see `Channels.paceWatch`. Each client has only
-   * one job in the node's queue, so that clients take turns.
-   */
-  async #paceWatch(channel: string, wish: Wish): Promise<void> {
-    const { channels } = this.#serving;
-    const cost = (): number => this.#isWanted(channel, wish) ? channels.watchCostOf(channel) : 0;
-    if (cost() === 0) return;
-    await new Promise<void>((admit) => {
-      if (this.#watches !== undefined) return void this.#watches.add({ admit, cost });
-      this.#watches = new Set([{ admit, cost }]);
-      channels.paceWatch(this.#admitEach(this.#watches));
-    });
-  }
-
-  *#admitEach(watches: Set<WaitingWatch>): Job {
-    // The loop also visits the watches that are added while it runs.
-    for (const watch of watches) {
-      watches.delete(watch);
-      watch.admit();
-      yield watch.cost();
-    }
-    this.#watches = undefined;
   }
 
   #unsubscribe(channel: string): void {

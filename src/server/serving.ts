@@ -84,7 +84,6 @@ export interface Serving {
     | "paceSubscriptions"
     | "paceOpen"
     | "paceWatch"
-    | "watchCostOf"
     | "paceClose"
     | "unsubscribe"
     | "revoke"

@@ -597,9 +597,9 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "a client blocks a node by asking for the presence events of many large channels",
-    file: "src/server/client_channels.ts",
-    guard: "await this.#paceWatch(channel, wish);",
-    instead: "",
+    file: "src/channel/channels.ts",
+    guard: "if (cost() > 0) await",
+    instead: "if (false) await",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "if a client watches many large channels at once, a node reads their members over several turns",
@@ -667,7 +667,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "the members of a large channel block a node and fill its memory by asking for the member list",
     file: "src/channel/member_lists.ts",
-    guard: "await this.#lastTexts.get(name)?.catch(() => {});",
+    guard: "await this.#encodings.spend(0, name);",
     instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName:

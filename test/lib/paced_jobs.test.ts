@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { type Job, PacedJobs } from "../../src/lib/paced_jobs.ts";
+import { SimClock } from "../support/sim_clock.ts";
 
 /** Runs jobs with the given step costs, and returns the names of the jobs that had a step in each turn. */
 function turnsOf(turnBudget: number, costs: Record<string, number[]>): string[] {
@@ -32,6 +33,22 @@ describe("PacedJobs", () => {
 
   test("a step that costs more than the budget ends its turn", () => {
     expect(turnsOf(3, { a: [9, 9] })).toEqual(["a", "a", ""]);
+  });
+
+  test("the calls of one group run in order, and take turns with other groups", async () => {
+    const clock = new SimClock();
+    const jobs = new PacedJobs(clock, 1);
+    const order: string[] = [];
+    const calls = ["a1", "a2", "a3", "a4", "b1", "b2"].map((name) =>
+      jobs.call(() => {
+        order.push(name);
+        if (name === "a2") throw new Error("a failed call does not end its group");
+        return { result: name, cost: 1 };
+      }, name[0]).catch(() => "failed")
+    );
+    await clock.advance(100);
+    expect(order).toEqual(["a1", "a2", "b1", "a3", "b2", "a4"]);
+    expect(await Promise.all(calls)).toEqual(["a1", "failed", "a3", "a4", "b1", "b2"]);
   });
 
   test("steps without a cost start no timer", () => {
