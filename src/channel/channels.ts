@@ -39,7 +39,8 @@ import {
   type User,
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
-import { MemberLists, type PageQuery } from "./member_lists.ts";
+import { MemberLists } from "./member_lists.ts";
+import { MemberQueries, type PageQuery } from "./member_queries.ts";
 import { PresenceListeners } from "./presence_listeners.ts";
 import { RecentCloses } from "./recent_closes.ts";
 import { RequestLoad } from "./request_load.ts";
@@ -154,10 +155,11 @@ export class Channels {
     });
     this.#userCloser = new UserCloser(context, this.#audiences, this.recentCloses);
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
-      members: (args) => this.#memberLists.answer(args as PageQuery),
+      members: (args) => queries.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
-    this.#memberLists = new MemberLists(context, this.#audiences, this.#listRequests, this.#feeds);
+    const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
+    this.#memberLists = new MemberLists(context, this.#audiences, queries, this.#feeds);
   }
 
   start(): void {

@@ -155,7 +155,7 @@ export interface User {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**
    * Resolves with the connections of the user. Leaves out nodes that do not answer in time. Rejects with
-   * `backpressure` if too many queries are already waiting for one of the user's nodes. A connection
+   * `backpressure` if one of the user's nodes is too overloaded to answer. A connection
    * that was just closed stays in the list until its closing handshake has ended.
    */
   connections(): Promise<Member[]>;

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, connect, serve, silentLogger } from "../../mod.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
-import { MemberLists } from "../../src/channel/member_lists.ts";
+import { MemberQueries } from "../../src/channel/member_queries.ts";
 import {
   decodeToClient,
   encodePublish,
@@ -394,11 +394,11 @@ describe("a client", () => {
     const room = node.cluster.channel("room");
     await sim.settle(Promise.all(ids.map((id) => room.add(id, { info: "x".repeat(1_000) }))));
     // Each query builds a list, which stays in memory until its clients are answered.
-    const { page } = MemberLists.prototype;
+    const { list } = MemberQueries.prototype;
     let queries = 0;
-    MemberLists.prototype.page = function (query) {
+    MemberQueries.prototype.list = function (audience) {
       queries++;
-      return page.call(this, query);
+      return list.call(this, audience);
     };
     try {
       const lists: Promise<string>[] = [];
@@ -410,7 +410,7 @@ describe("a client", () => {
       const texts = await sim.settle(Promise.all(lists));
       expect(texts.map((text) => JSON.parse(text).length)).toEqual(Array(100).fill(100));
     } finally {
-      MemberLists.prototype.page = page;
+      MemberQueries.prototype.list = list;
     }
     expect(queries).toBeLessThan(20);
     await sim.stop();

@@ -1,7 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { Attendance } from "../../src/channel/attendance.ts";
-import { MemberLists, type PageQuery } from "../../src/channel/member_lists.ts";
+import { MemberLists } from "../../src/channel/member_lists.ts";
+import { MemberQueries, type PageQuery } from "../../src/channel/member_queries.ts";
 import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
@@ -552,24 +553,34 @@ describe("members", () => {
     expect(lists.map(({ length }) => length)).toEqual([2, 3]);
   });
 
-  test("members() rejects with `backpressure` instead of omitting the members of an overloaded node", async () => {
-    await using it = await world();
-    const { sim, a, b } = it;
-    const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
-    for (const name of names) b.connect(name);
-    const rooms = Array.from({ length: 150 }, (_, index) => `news-${index}`);
-    const info = "x".repeat(1_000);
-    await sim.settle(
-      Promise.all(rooms.flatMap((room) => names.map((name) => b.cluster.channel(room).add(name, { info })))),
-    );
-    const count = (room: string) =>
-      a.cluster.channel(room).members().then(({ length }) => length, ({ code }) => code);
-    const first = Promise.all(rooms.map(count));
-    const second = count("news-149");
-    expect([...new Set(await sim.settle(first))]).toEqual([100, "backpressure"]);
-    // `second` was queued behind another members() call for the same channel. That call failed, but `second`
-    // must succeed.
-    expect(await sim.settle(second)).toBe(100);
+  test.each([["fast", Infinity], ["slow", 2_000_000]])(
+    "concurrent members() calls for many large channels all return the complete list over a %s link",
+    async (_, bytesPerSecond) => {
+      await using it = await world();
+      const { sim, a, b } = it;
+      const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
+      for (const name of names) b.connect(name);
+      const rooms = Array.from({ length: 150 }, (_, index) => `news-${index}`);
+      const info = "x".repeat(1_000);
+      await sim.settle(
+        Promise.all(
+          rooms.flatMap((room) => names.map((name) => b.cluster.channel(room).add(name, { info }))),
+        ),
+      );
+      sim.hub.setFaults({ latencyMs: 2, bytesPerSecond }, "b", "a");
+      const count = (room: string) =>
+        a.cluster.channel(room).members().then(({ length }) => length, ({ code }) => code);
+      expect([...new Set(await sim.settle(Promise.all(rooms.map(count))))]).toEqual([100]);
+    },
+  );
+
+  test("a members() call succeeds even if the query that it waited for was refused", async () => {
+    const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
+    const queries = { list: () => answers.shift()?.() };
+    const context = { clock: new SimClock(), joined: () => Promise.resolve(undefined) };
+    const lists = new MemberLists(context, { presenceOf() {} } as never, queries as never, {} as never);
+    const codes = await Promise.all([1, 2].map(() => codeOf(lists.ofChannel("room"))));
+    expect(codes).toEqual(["backpressure", "resolved"]);
   });
 
   test("channels.list() and user().connections() reject with `backpressure` instead of leaving out an overloaded node", async () => {
@@ -1117,7 +1128,7 @@ describe("members", () => {
     let count = 10_000;
     let copied = 0;
     const presence = { count: () => count, members: () => (copied++, []) };
-    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const context = { clock, joined: () => Promise.resolve(undefined) };
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
     await lists.ofChannel("room"); // exhausts the per-turn budget, so the next calls must wait
     count = 1;
@@ -1131,25 +1142,26 @@ describe("members", () => {
   });
 
   test("a node answers queries for members over several turns, and refuses those that have waited for two seconds", async () => {
-    const sim = new SimCluster(7);
-    const a = await sim.node("a");
-    await sim.clock.runUntil(() => a.cluster.ready);
-    const rooms = Array.from({ length: 24 }, (_, index) => a.cluster.channel(`${index}`));
-    for (let index = 0; index < 500; index++) {
-      a.connect(`${index}`);
-      await Promise.all(rooms.map((room) => room.add(`${index}`)));
-    }
-    a.clock.pause(); // The next turn begins late.
-    const codes = Promise.all(rooms.map((room) => codeOf(room.members())));
-    await sim.clock.advance(2_001);
-    a.clock.resume();
-    expect(await sim.settle(codes)).toEqual([
-      ...Array(20).fill("resolved"),
-      ...Array(4).fill("backpressure"),
-    ]);
-    const lists = await sim.settle(Promise.all(rooms.map((room) => room.members())));
-    expect(lists.flat().length).toBe(12_000);
-    await sim.stop();
+    const clock = new SimClock();
+    const view = clock.view();
+    const info = JSON.stringify("x".repeat(1_000));
+    const members = Array.from(
+      { length: 1_000 },
+      (_, at) => ({ connectionId: `${at}`, info, number: at + 1 }),
+    );
+    const context = { links: { nodeId: "a" }, clock: view, joined: () => Promise.resolve(undefined) };
+    const queries = new MemberQueries(context, { of: () => members } as never, {} as never);
+    const ask = () =>
+      Promise.all(Array.from({ length: 10 }, () => codeOf(queries.answer({ audience: "room", after: 1 }))));
+    view.pause(); // The next turn begins late.
+    const late = ask();
+    await clock.advance(2_001);
+    view.resume();
+    await clock.advance(10);
+    expect(await late).toEqual([...Array(8).fill("resolved"), "backpressure", "backpressure"]);
+    const punctual = ask();
+    await clock.advance(10);
+    expect(await punctual).toEqual(Array(10).fill("resolved"));
   });
 
   test("if one node refuses a query for members, the query ends on the other nodes before the next one begins", async () => {
@@ -1163,10 +1175,10 @@ describe("members", () => {
       waiting--;
       return { members: [], next: after < 9 ? after + 1 : null };
     };
-    const audiences = { presenceOf: () => undefined, nodesOf: () => ["overloaded", "healthy"] };
+    const audiences = { nodesOf: () => ["overloaded", "healthy"] };
     const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
-    const lists = new MemberLists(context, audiences as never, { call } as never, {} as never);
-    const refusal = codeOf(lists.ofChannel("room")).then((code) => [code, waiting]);
+    const queries = new MemberQueries(context, audiences as never, { call } as never);
+    const refusal = codeOf(queries.list("room")).then((code) => [code, waiting]);
     await clock.advance(1_000);
     expect([await refusal, pages]).toEqual([["backpressure", 0], 1]);
   });
@@ -1175,7 +1187,7 @@ describe("members", () => {
     const clock = new SimClock();
     let copied = 0;
     const presence = { count: () => 10_000, members: () => (copied++, []) };
-    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const context = { clock, joined: () => Promise.resolve(undefined) };
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
     const burst = Array.from({ length: 100 }, () => lists.ofChannel("busy"));
     const copiedBefore = lists.ofChannel("quiet").then(() => copied);
@@ -1187,7 +1199,7 @@ describe("members", () => {
   test("members() rejects with `backpressure` while lists with three million members are waiting", async () => {
     const clock = new SimClock();
     const presence = { count: () => 1_000_000, members: () => [] };
-    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const context = { clock, joined: () => Promise.resolve(undefined) };
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
     const codes = Promise.all([1, 2, 3, 4].map(() => codeOf(lists.ofChannel("room"))));
     await clock.advance(10);

@@ -614,17 +614,25 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "clients block another node by asking for the members of many large channels",
-    file: "src/channel/member_lists.ts",
-    guard: "cost: page.members.length",
-    instead: "cost: 0",
+    file: "src/channel/member_queries.ts",
+    guard: "new PacedJobs(clock, TURN_CHARACTERS)",
+    instead: "new PacedJobs(clock, Infinity)",
     testFile: "test/channel/channels.test.ts",
     testName:
       "a node answers queries for members over several turns, and refuses those that have waited for two seconds",
   },
   {
+    harm: "a client that asks for the members of many large channels makes the lists of other clients fail",
+    file: "src/channel/member_queries.ts",
+    guard: "new Slots(LATER_PAGES.inFlightMax)",
+    instead: "new Slots(Infinity)",
+    testFile: "test/channel/channels.test.ts",
+    testName: "concurrent members() calls for many large channels all return the complete list",
+  },
+  {
     harm: "clients overload further nodes by repeating a members() call that one node refuses",
-    file: "src/channel/member_lists.ts",
-    guard: " && refusals.length === 0",
+    file: "src/channel/member_queries.ts",
+    guard: "if (refusals.length > 0) return null;",
     instead: "",
     testFile: "test/channel/channels.test.ts",
     testName:

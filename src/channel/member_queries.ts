@@ -1,0 +1,123 @@
+import type { Clock } from "../lib/clock.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
+import { Slots } from "../lib/slots.ts";
+import type { Links } from "../link/contract.ts";
+import type { Joined } from "../router/contract.ts";
+import type { Audiences } from "./audiences.ts";
+import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
+import type { Member } from "./contract.ts";
+
+/**
+ * The size of a page, and how many such pages one node may request from another at once. The asking node does not
+ * know the length of a list. So the first page is small, which lets many short lists travel at the same time.
+ */
+const FIRST_PAGES = { characters: 8_000, inFlightMax: 128 };
+const LATER_PAGES = { characters: 250_000, inFlightMax: 4 };
+/** The length of a member's JSON text, apart from its ids and its `info`. */
+const MEMBER_CHARACTERS = 100;
+/** How many characters of pages the node prepares before it yields to the event loop. */
+const TURN_CHARACTERS = 2_000_000;
+/**
+ * A query that has waited this long is refused, in ms. If it timed out instead, the caller would omit this node's
+ * members and ask again, and the queue could grow without limit.
+ */
+const QUERY_WAIT_MS_MAX = 2_000;
+
+export interface PageQuery {
+  readonly audience: string;
+  /** The cursor. Each node numbers its subscriptions from 1, and the page starts after this number. */
+  readonly after: number;
+}
+
+interface Page {
+  readonly members: readonly Member[];
+  /** The value of `after` for the next page. Null on the last page. */
+  readonly next: number | null;
+}
+
+/** Asks the nodes for their connections in an audience, page by page, and answers such queries. */
+export class MemberQueries {
+  readonly #nodeId: string;
+  readonly #clock: Clock;
+  readonly #joined: Joined;
+  readonly #audiences: Audiences;
+  readonly #requests: ChannelRequests;
+  readonly #answers: PacedJobs;
+  // Without these limits, the replies to a burst of queries would overflow a peer's send queue, or time out in it.
+  readonly #firstPages = new Slots(FIRST_PAGES.inFlightMax);
+  readonly #laterPages = new Slots(LATER_PAGES.inFlightMax);
+
+  constructor(
+    { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
+    audiences: Audiences,
+    requests: ChannelRequests,
+  ) {
+    this.#nodeId = links.nodeId;
+    this.#clock = clock;
+    this.#joined = joined;
+    this.#audiences = audiences;
+    this.#requests = requests;
+    this.#answers = new PacedJobs(clock, TURN_CHARACTERS);
+  }
+
+  /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
+  async list(audience: string): Promise<Member[]> {
+    await this.#joined();
+    const members = new Map<string, Member>();
+    const refusals: unknown[] = [];
+    const readPage = async (nodeId: string, after: number): Promise<number | null> => {
+      if (refusals.length > 0) return null;
+      const page = await this.#requests.call(nodeId, "members", { audience, after }) as Page;
+      for (const member of page.members) {
+        const other = members.get(member.connectionId);
+        // While a client moves to another node, both nodes may list its connection. The newer entry wins.
+        if (other === undefined || other.joinedAt <= member.joinedAt) {
+          members.set(member.connectionId, member);
+        }
+      }
+      return page.next;
+    };
+    const readPages = async (nodeId: string): Promise<void> => {
+      let after = await this.#firstPages.run(nodeId, () => readPage(nodeId, 0));
+      if (after === null) return;
+      // Keeps the slot until the last page, so that few incomplete lists are in memory.
+      await this.#laterPages.run(nodeId, async () => {
+        while (after !== null) after = await readPage(nodeId, after);
+      });
+    };
+    // After a refusal, waits for the pages in flight. Otherwise, each retry would add a query on the other nodes.
+    const ask = (nodeId: string): Promise<void> =>
+      readPages(nodeId).catch(skipUnreachable).catch((thrown) => void refusals.push(thrown));
+    await Promise.all(this.#audiences.nodesOf(audience).map(ask));
+    if (refusals.length > 0) throw refusals[0];
+    // Rejects if this node has stopped while its own page was waiting.
+    await this.#joined();
+    return [...members.values()];
+  }
+
+  /** Answers a query with one page. If many nodes ask at once, spreads the answers over turns of the event loop. */
+  answer(query: PageQuery): Promise<Page> {
+    const deadline = this.#clock.now() + QUERY_WAIT_MS_MAX;
+    return this.#answers.call(() => {
+      if (this.#clock.now() <= deadline) return this.#page(query);
+      const why = `too many queries are waiting on node ${shown(this.#nodeId)}`;
+      throw new FlotillaError("backpressure", `cannot list the members: ${why}; try again later`);
+    });
+  }
+
+  /** Returns one page of the members that are connected to this node. Its cost is its approximate length. */
+  #page({ audience, after }: PageQuery): { result: Page; cost: number } {
+    const { characters } = after === 0 ? FIRST_PAGES : LATER_PAGES;
+    const members: Member[] = [];
+    let [last, cost] = [0, 0];
+    for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
+      if (number <= after) continue;
+      if (cost >= characters) return { result: { members, next: last }, cost };
+      members.push({ connectionId, userId, info: JSON.parse(info), nodeId: this.#nodeId, joinedAt });
+      cost += MEMBER_CHARACTERS + connectionId.length + (userId?.length ?? 0) + info.length;
+      last = number;
+    }
+    return { result: { members, next: null }, cost };
+  }
+}
