@@ -1,7 +1,7 @@
 /** Decides which clients may connect to `GET /ws`, and with which connectionId. */
 import { toBase64 } from "../lib/base64.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
-import { checkChannelName, infoOf } from "../channel/contract.ts";
+import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, reasonOf, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import type { LogFields } from "../lib/logger.ts";
@@ -99,10 +99,14 @@ export function copyIdentity(original: Identity): IdentityCopy {
     original,
     connectionId,
     userId,
-    channels: isRecord(channels) ? { ...channels } : channels,
+    channels: isRecord(channels) ? Object.fromEntries(Object.entries(channels).map(copyChannel)) : channels,
     tags,
     expiresAt,
   };
+}
+
+function copyChannel([name, options]: [string, MemberOptions]): [string, MemberOptions] {
+  return [name, isRecord(options) ? { info: options.info } : options];
 }
 
 /** The connectionId of a new client, or the code and reason with which its socket is closed. */

@@ -291,6 +291,22 @@ test("a client connects even if a getter of its identity has begun to throw when
   expect(await it.sim.settle(a.cluster.user("eve").connections())).toHaveLength(1);
 });
 
+test("a client keeps the info that authenticate returned, even if its getter throws when the socket opens", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  let isUpgraded = false;
+  const news = {
+    get info(): string {
+      if (isUpgraded) throw new TypeError("Request closed");
+      return "Eve";
+    },
+  };
+  const open = await handshake(a, { channels: { news } });
+  isUpgraded = true;
+  open();
+  expect(await sim.settle(a.cluster.channel("news").members())).toMatchObject([{ info: "Eve" }]);
+});
+
 test("a client keeps the userId and channels that authenticate returned, even if they change before its socket opens", async () => {
   await using it = await world();
   const { sim, a } = it;

@@ -627,7 +627,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "new Slots(LATER_PAGES.inFlightMax)",
     instead: "new Slots(Infinity)",
     testFile: "test/channel/channels.test.ts",
-    testName: "concurrent members() calls for many large channels all return the complete list",
+    testName:
+      "concurrent members() calls for many large channels all return the complete list over a fast link",
   },
   {
     harm: "clients overload further nodes by repeating a members() call that one node refuses",
