@@ -574,6 +574,19 @@ describe("members", () => {
     },
   );
 
+  test("if a node does not answer, the queries that wait for their turn skip it after one timeout", async () => {
+    await using it = await world({ peerTimeoutMs: 60_000 });
+    const { sim, a, b } = it;
+    b.connect("bob", Infinity, { userId: "bob" });
+    await sim.clock.advance(100);
+    b.clock.pause();
+    const startedAt = sim.clock.now();
+    await sim.settle(Promise.all(Array.from({ length: 1_000 }, () => a.cluster.user("bob").connections())));
+    expect(Math.round((sim.clock.now() - startedAt) / 1_000)).toBe(5);
+    b.clock.resume();
+    expect(await sim.settle(a.cluster.user("bob").connections())).toHaveLength(1);
+  });
+
   test("a members() call succeeds even if the query that it waited for was refused", async () => {
     const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
     const queries = { list: () => answers.shift()?.() };

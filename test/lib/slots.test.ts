@@ -1,22 +1,33 @@
-import { expect, test } from "bun:test";
+import { describe, expect, test } from "bun:test";
 import { sleep } from "../../src/lib/clock.ts";
 import { Slots } from "../../src/lib/slots.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
-test("Slots starts the tasks of each key in order, whenever an earlier task has succeeded or failed", async () => {
+/** Runs tasks of 10 ms in two slots per key, and returns how each ended. A task's key is the first letter of its name. */
+async function endsOf(names: string[], failing?: string): Promise<string[]> {
   const clock = new SimClock();
   const slots = new Slots(2);
-  const start = clock.now();
-  const started: string[] = [];
-  const run = (name: string, ms: number) =>
-    slots.run(name.charAt(0), async () => {
-      started.push(`${name} at ${clock.now() - start}`);
-      await sleep(clock, ms);
-      if (name === "a1") throw new Error("failed");
+  const startedAt = clock.now();
+  const ends = names.map(async (name) => {
+    const result = await slots.run(name.charAt(0), async () => {
+      await sleep(clock, 10);
+      if (name === failing) throw new Error(`${name} failed`);
       return name;
-    }).catch(() => "failed");
-  const results = Promise.all([run("a1", 10), run("a2", 30), run("a3", 10), run("a4", 10), run("b1", 10)]);
+    }).catch(({ message }) => message);
+    return `${result} at ${clock.now() - startedAt}`;
+  });
   await clock.advance(100);
-  expect(started).toEqual(["a1 at 0", "a2 at 0", "b1 at 0", "a3 at 10", "a4 at 20"]);
-  expect(await results).toEqual(["failed", "a2", "a3", "a4", "b1"]);
+  return await Promise.all(ends);
+}
+
+describe("Slots", () => {
+  test("each key has its own slots, and its further tasks wait in order", async () => {
+    expect(await endsOf(["a1", "a2", "a3", "a4", "a5", "b1"]))
+      .toEqual(["a1 at 10", "a2 at 10", "a3 at 20", "a4 at 20", "a5 at 30", "b1 at 10"]);
+  });
+
+  test("a failed task also fails the waiting tasks of its key, but not the running ones", async () => {
+    expect(await endsOf(["a1", "a2", "a3", "b1", "b2", "b3"], "a1"))
+      .toEqual(["a1 failed at 10", "a2 at 10", "a1 failed at 10", "b1 at 10", "b2 at 10", "b3 at 20"]);
+  });
 });
