@@ -81,8 +81,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   readonly #cluster: AdapterCluster;
   readonly #servers: LocalServers<Message>;
   readonly #events: SocketIoNamespace;
-  #id: string;
-  #isClosed = false;
+  #id = "";
+  #isOpen = false;
   /** Callbacks that stop waiting for acknowledgements, one per pending wait. `close()` calls all of them. */
   readonly #waits = new Set<() => void>();
   /**
@@ -97,12 +97,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     this.#events = namespace;
     this.#cluster = cluster;
     this.#servers = servers;
-    // Registers the adapter here and not in `init()`, because Socket.IO 4.8.1 and older never call `init()`.
-    this.#id = servers.join(this);
+  }
+
+  /** Starts to receive the messages of other servers. Idempotent. */
+  open(): void {
+    if (!this.#isOpen) this.#id = this.#servers.join(this);
+    this.#isOpen = true;
   }
 
   override close(): void {
-    this.#isClosed = true;
+    this.#isOpen = false;
     this.#servers.leave(this.#id, this.namespace);
     for (const end of this.#waits) end();
   }
@@ -113,10 +117,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   override addAll(socketId: string, rooms: Set<string>): Promise<void> | void {
     // A slow middleware may call `socket.join()` after `io.close()`. That socket is not in `sockets`.
-    if (this.#isClosed && this.nsp.sockets.has(socketId)) {
-      this.#id = this.#servers.join(this);
-      this.#isClosed = false;
-    }
+    if (this.nsp.sockets.has(socketId)) this.open();
     return super.addAll(socketId, rooms);
   }
 

@@ -16,7 +16,7 @@ import { type AdapterCluster, LocalServers } from "./local_servers.ts";
 
 export type { AdapterCluster, SocketIoNamespace };
 
-const serversOf = new WeakMap<AdapterCluster, LocalServers<Message>>();
+const factories = new WeakMap<AdapterCluster, (namespace: SocketIoNamespace) => ClusterAdapter>();
 
 /**
  * Creates an adapter for Socket.IO 4. All servers whose adapter uses the same cluster work as one. Several servers
@@ -31,10 +31,22 @@ export function createAdapter(cluster: AdapterCluster): (namespace: SocketIoName
     const rule = "it must be what createCluster() returns";
     throw new FlotillaError("invalid-option", `cannot create an adapter for ${shown(cluster)}: ${rule}`);
   }
-  const servers = serversOf.get(cluster) ?? new LocalServers<Message>(cluster);
-  serversOf.set(cluster, servers);
+  const factory = factories.get(cluster) ?? factoryFor(cluster);
+  factories.set(cluster, factory);
+  return factory;
+}
+
+function factoryFor(cluster: AdapterCluster): (namespace: SocketIoNamespace) => ClusterAdapter {
+  const servers = new LocalServers<Message>(cluster);
+  // If the application sets the adapter twice, Socket.IO does not close the first one. Two adapters for one
+  // namespace would act as two servers.
+  const adapters = new WeakMap<SocketIoNamespace, ClusterAdapter>();
   // Socket.IO calls this function with `new`, so it cannot be an arrow function.
   return function (namespace) {
-    return new ClusterAdapter(namespace, cluster, servers);
+    const adapter = adapters.get(namespace) ?? new ClusterAdapter(namespace, cluster, servers);
+    adapters.set(namespace, adapter);
+    // Socket.IO 4.8.1 and older never call the adapter's `init()`.
+    adapter.open();
+    return adapter;
   };
 }

@@ -648,6 +648,18 @@ describe("nodes", () => {
     expect(heard).toEqual([["news", 1]]);
   });
 
+  test("a server whose adapter is set twice keeps its sockets, and gets each event once and none of its own", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    a.io.adapter(createAdapter(a.cluster));
+    const heard: unknown[] = [];
+    a.io.on("news", (from: unknown) => void heard.push(from));
+    for (const { io, cluster } of [a, b]) io.serverSideEmit("news", cluster.nodeId);
+    expect(await b.io.sockets.adapter.serverCount()).toBe(3);
+    expect(heard).toEqual(["b"]);
+    expect(await a.io.local.fetchSockets()).toHaveLength(1);
+  });
+
   test("a server that is closed and reattached receives events from the other servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
