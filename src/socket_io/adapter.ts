@@ -81,7 +81,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   readonly #cluster: AdapterCluster;
   readonly #servers: LocalServers<Message>;
   readonly #events: SocketIoNamespace;
-  #id = "";
+  #id = 0;
   #isOpen = false;
   /** Callbacks that stop waiting for acknowledgements, one per pending wait. `close()` calls all of them. */
   readonly #waits = new Set<() => void>();

@@ -1,6 +1,6 @@
 import type { Cluster } from "../cluster/contract.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
-import { type Bytes, hex } from "../lib/bytes.ts";
+import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
@@ -98,8 +98,11 @@ export interface Answers<Answer> {
 
 type Reply = string | Bytes | FlotillaError;
 
-/** A message in a batch. `sender` is an id that `join()` has returned. */
-type Envelope = readonly [sender: string, namespace: string, message: Uint8Array];
+/**
+ * A message in a batch. `sender` is an id that `join()` has returned, and `lastId` is the highest such id at the time
+ * of sending. Both have a meaning only on the sending node.
+ */
+type Envelope = readonly [sender: number, namespace: string, message: Uint8Array, lastId: number];
 
 /**
  * The Socket.IO servers of this process that use one cluster. Sends their messages to the servers of all
@@ -112,7 +115,7 @@ export class LocalServers<Message> {
   /** Paces the decoding of the answers to this node's `fetchSockets()` calls. */
   readonly decodings: PacedQueue;
   readonly #cluster: AdapterCluster;
-  readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
+  readonly #byName = new Map<string, Map<number, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
@@ -122,6 +125,7 @@ export class LocalServers<Message> {
   /** By nodeId. Has an entry only while acknowledgements are in flight to that node. */
   readonly #acknowledgementBudgets = new Map<string, ByteBudget>();
   #stopListening: (() => void) | undefined;
+  #lastId = 0;
   #batch: Envelope[] = [];
   #batchBytes = 0;
   #requestsInFlight = 0;
@@ -134,8 +138,8 @@ export class LocalServers<Message> {
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
-  join(local: LocalNamespace<Message>): string {
-    const id = hex(this.#cluster.serving.random.bytes(8));
+  join(local: LocalNamespace<Message>): number {
+    const id = ++this.#lastId;
     const { namespace } = local;
     this.#stopListening ??= this.#cluster.onNodeRequest(
       REQUEST,
@@ -148,7 +152,7 @@ export class LocalServers<Message> {
   }
 
   /** Undoes `join()`. Idempotent. */
-  leave(id: string, namespace: string): void {
+  leave(id: number, namespace: string): void {
     // Sends the pending batch now, because the node may shut down before the scheduled flush.
     this.#flush();
     const locals = this.#byName.get(namespace);
@@ -165,12 +169,12 @@ export class LocalServers<Message> {
   /**
    * Sends a message to `namespace` on all servers except `sender`. Throws if the message cannot be encoded.
    */
-  tell(sender: string, namespace: string, message: Message): void {
+  tell(sender: number, namespace: string, message: Message): void {
     const encoded = encodeValue(message);
     // A very long message gets its own batch, so that no other message is lost if a node refuses the batch as
     // too large.
     if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
-    this.#batch.push([sender, namespace, encoded]);
+    this.#batch.push([sender, namespace, encoded, this.#lastId]);
     this.#batchBytes += namespace.length + encoded.byteLength;
     if (this.#batchBytes > BATCH_BYTES_MAX) this.#flush();
     else if (this.#batch.length === 1) this.#flushLater();
@@ -178,14 +182,14 @@ export class LocalServers<Message> {
 
   /** Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. */
   ask<Answer>(
-    sender: string,
+    sender: number,
     namespace: string,
     message: Message,
     timeoutMs: number,
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
     this.#flush();
-    const delivery = this.#send([[sender, namespace, encoded]], timeoutMs);
+    const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
     this.track(delivery);
     return delivery.then((replies) => {
       this.#logFailures(ANSWERS_MISSING, replies);
@@ -277,12 +281,22 @@ export class LocalServers<Message> {
     return given.length === 0 ? "" : encodeValue(given);
   }
 
-  /** Whether a batch has a message for a local server other than the sender of that message. */
+  /** Whether a batch of this node has a message for a local server. */
   #hasReceiver(data: Bytes): boolean {
-    return (decodeCbor(data) as Envelope[]).some(([sender, namespace]) => {
-      const locals = this.#byName.get(namespace);
-      return locals !== undefined && locals.size > (locals.has(sender) ? 1 : 0);
-    });
+    const { nodeId } = this.#cluster;
+    return (decodeCbor(data) as Envelope[]).some((envelope) =>
+      this.#receiversOf(envelope, nodeId).length > 0
+    );
+  }
+
+  /** Returns the local namespaces that get a message from node `nodeId`. */
+  #receiversOf([sender, namespace, , lastId]: Envelope, nodeId: string): LocalNamespace<Message>[] {
+    const receivers: LocalNamespace<Message>[] = [];
+    for (const [id, local] of this.#byName.get(namespace) ?? []) {
+      // A namespace that has joined after the message was sent may be the sender, closed and created again.
+      if (nodeId !== this.#cluster.nodeId || (id !== sender && id <= lastId)) receivers.push(local);
+    }
+    return receivers;
   }
 
   /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
@@ -303,11 +317,11 @@ export class LocalServers<Message> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
     const { clock } = this.#cluster.serving;
-    for (const [sender, namespace, encoded] of envelopes) {
+    for (const envelope of envelopes) {
+      const [, , encoded] = envelope;
       const startedAt = clock.now();
       let cost = 0;
-      for (const [id, local] of this.#byName.get(namespace) ?? []) {
-        if (id === sender) continue;
+      for (const local of this.#receiversOf(envelope, nodeId)) {
         try {
           const message = decodeValue(encoded) as Message;
           cost += local.countTargets?.(message) ?? 0;

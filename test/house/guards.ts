@@ -1101,8 +1101,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "the events of a Socket.IO server arrive out of order",
     file: "src/socket_io/local_servers.ts",
-    guard: "this.#batch.push([sender, namespace, encoded]);",
-    instead: "this.#batch.unshift([sender, namespace, encoded]);",
+    guard: "this.#batch.push(",
+    instead: "this.#batch.unshift(",
     testFile: "test/socket_io/adapter.test.ts",
     testName: "the events that one server emits arrive in order at the clients of all servers",
   },
@@ -1189,8 +1189,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "the clients of a Socket.IO server get its events twice",
     file: "src/socket_io/local_servers.ts",
-    guard: "if (id === sender) continue;",
-    instead: "",
+    guard: "id !== sender",
+    instead: "true",
     testFile: "test/socket_io/local_servers.test.ts",
     testName: "a message reaches the other servers of its own node, but not its sender",
   },

@@ -660,6 +660,24 @@ describe("nodes", () => {
     expect(await a.io.local.fetchSockets()).toHaveLength(1);
   });
 
+  test("a dynamic namespace that is created again does not get the events that it emitted before", async () => {
+    await using servers = await three();
+    const emitter = await startServer(servers.all[0].cluster, { cleanupEmptyChildNamespaces: true });
+    servers.all.push(emitter);
+    emitter.io.of(/^\/room-\d+$/);
+    const client = emitter.client.io.socket("/room-7");
+    await until("the client is connected", () => client.connected);
+    const removed = emitter.io.of("/room-7");
+    removed.serverSideEmit("news", "before");
+    removed.local.disconnectSockets();
+    const heard: unknown[] = [];
+    emitter.io.of("/room-7").on("news", (value: unknown) => void heard.push(value));
+    // An application may still use the removed namespace, for example through `socket.nsp`.
+    removed.serverSideEmit("news", "after");
+    await emitter.io.sockets.adapter.serverCount();
+    expect(heard).toEqual(["after"]);
+  });
+
   test("a server that is closed and reattached receives events from the other servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;

@@ -19,7 +19,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
     onNodeRequest: () => () => {},
     requestNode: () => Promise.resolve(""),
     requestNodes(_name, data) {
-      const batch = decodeCbor(data as Uint8Array) as [string, string, Uint8Array][];
+      const batch = decodeCbor(data as Uint8Array) as [number, string, Uint8Array][];
       batches.push(batch.map(([, , message]) => decodeValue(message)));
       return Promise.resolve(new Map());
     },
@@ -117,7 +117,7 @@ function receiver(local: LocalNamespace<string>, now = () => 0): (...messages: s
   const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
   new LocalServers<string>({ ...cluster, serving, onNodeRequest }).join(local);
   return (...messages) => {
-    const batch = encodeCbor(messages.map((message) => ["other", "/", encodeValue(message)]));
+    const batch = encodeCbor(messages.map((message) => [1, "/", encodeValue(message), 1]));
     return codeOf(handle(batch, { nodeId: "b" }) as Promise<unknown>);
   };
 }
@@ -182,7 +182,7 @@ test("a busy node's own events do not crowd out the events of other servers", as
   const servers = new LocalServers<string>(cluster);
   const id = servers.join({ namespace: "/", receive, countTargets: () => 1_000_000 });
   const fromOther = (...messages: string[]): Promise<unknown> =>
-    cluster.requestNodes("socket.io", encodeCbor(messages.map((each) => ["other", "/", encodeValue(each)])));
+    cluster.requestNodes("socket.io", encodeCbor(messages.map((each) => [0, "/", encodeValue(each), id])));
   const first = fromOther("1", "2");
   servers.tell(id, "/", "x".repeat(17_000_000));
   await sim.settle(Promise.all([first, fromOther("3".padEnd(17_000_000))]));
@@ -233,7 +233,7 @@ test("a call logs a warning if another node refuses it because its backlog is fu
     serving: { ...cluster.serving, logger: { ...silentLogger, warn: (text) => void warnings.push(text) } },
     requestNodes: () => Promise.resolve(new Map([["b", refusal]])),
   });
-  servers.tell("sender", "/", "event");
-  await servers.ask("sender", "/", "question", 1_000);
+  servers.tell(1, "/", "event");
+  await servers.ask(1, "/", "question", 1_000);
   expect(warnings).toEqual(["answers of other Socket.IO servers are missing"]);
 });
