@@ -157,6 +157,7 @@ export function servable(
     reply: (connectionId, sink, frame, isDelayed) => cluster.reply(connectionId, sink, frame, isDelayed),
     replies: new Replies(clock),
     handling: (handled) => cluster.handling(handled),
+    beforeStop: (flush) => cluster.beforeStop(flush),
     channels: cluster.clientChannels,
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {

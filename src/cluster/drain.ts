@@ -62,6 +62,8 @@ export interface DrainParts {
    * See `Serving.handling`.
    */
   readonly unhandled: { messages: number };
+  /** See `Serving.beforeStop`. */
+  readonly flushes: (() => Promise<unknown>)[];
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
@@ -178,6 +180,7 @@ export class Drain {
       } else break;
     }
     await this.#awaitOthers();
+    if (this.#isShutdown && this.#parts.flushes.length > 0) await this.#flush();
     unsubscribe();
     if (this.#isShutdown) streams.stop();
     if (!this.#cancelled) this.#closeAll();
@@ -330,6 +333,12 @@ export class Drain {
   }
 
   // --- Waiting ---
+
+  async #flush(): Promise<void> {
+    let isDone = false;
+    void Promise.allSettled(this.#parts.flushes.map((flush) => flush())).then(() => isDone = true);
+    await this.#until(Infinity, () => isDone);
+  }
 
   /**
    * Returns a condition for `#until()`: every peer has acknowledged all control frames, or has disconnected.

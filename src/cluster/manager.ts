@@ -140,6 +140,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
     this.#drainParts = {
       unhandled: { messages: 0 },
+      flushes: [],
       clock,
       links,
       directory,
@@ -472,6 +473,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     unhandled.messages++;
     const end = (): void => void unhandled.messages--;
     handled.then(end, end);
+  }
+
+  /** See `Serving.beforeStop`. */
+  beforeStop(flush: () => Promise<unknown>): void {
+    this.#drainParts.flushes.push(flush);
   }
 
   /** Counts one rejection for `stats()`. */

@@ -74,9 +74,14 @@ export interface Serving {
   readonly replies: Replies;
   /**
    * Makes shutdown wait until `handled` settles. Must be called for each client message or request that is
-   * handled asynchronously. Also called for sockets that are closing, and for outgoing events of Socket.IO.
+   * handled asynchronously. Also called for sockets that are closing.
    */
   handling(handled: Promise<unknown>): void;
+  /**
+   * Makes shutdown call `flush` once, after the clients have left, and wait for the result until its deadline.
+   * The Socket.IO adapter uses this to deliver its queued events.
+   */
+  beforeStop(flush: () => Promise<unknown>): void;
   /** The channel operations performed on behalf of this node's clients. */
   readonly channels: Pick<
     Channels,

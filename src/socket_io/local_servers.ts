@@ -71,8 +71,8 @@ export interface AdapterCluster
     readonly clock: Clock;
     readonly logger: Logger;
     readonly random: Random;
-    /** Makes a graceful shutdown of the node wait for `work`. */
-    handling(work: Promise<unknown>): void;
+    /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
+    beforeStop(flush: () => Promise<unknown>): void;
   };
 }
 
@@ -135,6 +135,11 @@ export class LocalServers<Message> {
     this.encodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
     this.decodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
+    // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
+    cluster.serving.beforeStop(() => {
+      this.#flush();
+      return Promise.all(this.#deliveries);
+    });
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
@@ -153,17 +158,12 @@ export class LocalServers<Message> {
 
   /** Undoes `join()`. Idempotent. */
   leave(id: number, namespace: string): void {
-    // Sends the pending batch now, because the node may shut down before the scheduled flush.
-    this.#flush();
     const locals = this.#byName.get(namespace);
     locals?.delete(id);
     if (locals?.size === 0) this.#byName.delete(namespace);
     if (this.#byName.size > 0) return;
     this.#stopListening?.();
     this.#stopListening = undefined;
-    // The last Socket.IO server on this node has closed. Make the node's shutdown wait for the queued
-    // batches, so that they are not lost.
-    this.#cluster.serving.handling(Promise.all(this.#deliveries));
   }
 
   /**
@@ -212,7 +212,7 @@ export class LocalServers<Message> {
     }
   }
 
-  /** Makes a shutdown wait for `delivery` if the last server closes first. `delivery` must not reject. */
+  /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
   track(delivery: Promise<unknown>): void {
     this.#deliveries.add(delivery);
     void delivery.then(() => this.#deliveries.delete(delivery));

@@ -715,16 +715,22 @@ describe("nodes", () => {
     await until("the event is there", () => heard?.length === 1);
   });
 
-  test("after io.close(), shutdown() waits until a burst of events has reached the other nodes", async () => {
-    await using servers = await three();
-    const [a, b] = servers.all;
-    let heard = 0;
-    b.io.on("left", () => void heard++);
-    for (let count = 0; count < 60; count++) a.io.serverSideEmit("left", Buffer.alloc(100_000));
-    void a.io.close();
-    await a.cluster.shutdown();
-    expect(heard).toBe(60);
-  });
+  test.each(["before io.close()", "after io.close()", "without io.close()"])(
+    "shutdown() waits until a burst of events that were emitted %s has reached the other nodes",
+    async (when) => {
+      await using servers = await three();
+      const [a, b] = servers.all;
+      let heard = 0;
+      b.io.on("left", () => void heard++);
+      if (when === "after io.close()") void a.io.close();
+      // The burst is larger than the lane, so that a part of it waits in the queue.
+      servers.hub.setFaults({ latencyMs: 50 }, "a", "b");
+      for (let count = 0; count < 100; count++) a.io.serverSideEmit("left", Buffer.alloc(100_000));
+      if (when === "before io.close()") void a.io.close();
+      await a.cluster.shutdown();
+      expect(heard).toBe(100);
+    },
+  );
 
   test("after io.close(), shutdown() waits until the acknowledgements of its clients have been passed on", async () => {
     await using servers = await three();

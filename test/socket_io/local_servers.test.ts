@@ -15,7 +15,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   const batches: unknown[][] = [];
   const cluster: AdapterCluster = {
     nodeId: "a",
-    serving: { clock: systemClock, logger: silentLogger, random: systemRandom, handling: () => {} },
+    serving: { clock: systemClock, logger: silentLogger, random: systemRandom, beforeStop: () => {} },
     onNodeRequest: () => () => {},
     requestNode: () => Promise.resolve(""),
     requestNodes(_name, data) {

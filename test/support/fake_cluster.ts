@@ -124,6 +124,7 @@ export class FakeCluster implements ServedCluster {
       reply: async (_connectionId, sink, frame) => void sink.send(await frame),
       replies: this.#replies ??= new Replies(this.clock),
       handling() {},
+      beforeStop() {},
       channels: {
         subscribe: withoutChannels,
         paceSubscriptions: withoutChannels,
