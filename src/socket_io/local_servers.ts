@@ -61,6 +61,11 @@ const BATCH_OVERHEAD_BYTES = 512;
  * the events for that node. Without this limit, a client could fill the queue, and the events would be dropped.
  */
 const ACKNOWLEDGEMENTS_BYTES_MAX = 8_388_608;
+/**
+ * How many bytes each request with acknowledgements counts in addition to its length. A node allows 10,000 requests
+ * in flight to a peer, and this leaves about 2,000 of them for events.
+ */
+const ACKNOWLEDGEMENTS_OVERHEAD_BYTES = 1_024;
 /** The warning that is logged if a server does not answer. */
 export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
@@ -200,14 +205,15 @@ export class LocalServers<Message> {
   /** Sends acknowledgements of clients with `requestNode()`. Rejects with `backpressure` if too many are in flight. */
   async sendAcknowledgements(nodeId: string, topic: string, bytes: Bytes, timeoutMs: number): Promise<void> {
     const budget = this.#acknowledgementBudgets.get(nodeId) ?? new ByteBudget(ACKNOWLEDGEMENTS_BYTES_MAX);
-    if (!budget.take(bytes.byteLength)) {
+    const size = bytes.byteLength + ACKNOWLEDGEMENTS_OVERHEAD_BYTES;
+    if (!budget.take(size)) {
       throw new FlotillaError("backpressure", "cannot send acknowledgements: too much data is waiting");
     }
     this.#acknowledgementBudgets.set(nodeId, budget);
     try {
       await this.#cluster.requestNode(nodeId, topic, bytes, { timeoutMs });
     } finally {
-      budget.give(bytes.byteLength);
+      budget.give(size);
       if (budget.used === 0) this.#acknowledgementBudgets.delete(nodeId);
     }
   }

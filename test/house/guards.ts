@@ -1171,6 +1171,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "a client's long acknowledgements cannot fill the queue that its server needs for events",
   },
   {
+    harm: "many short acknowledgements of a Socket.IO client make its server drop events",
+    file: "src/socket_io/local_servers.ts",
+    guard: "const ACKNOWLEDGEMENTS_OVERHEAD_BYTES = 1_024;",
+    instead: "const ACKNOWLEDGEMENTS_OVERHEAD_BYTES = 0;",
+    testFile: "test/socket_io/local_servers.test.ts",
+    testName: "many short acknowledgements cannot use up the requests that a node needs for events",
+  },
+  {
     harm: "long answers to fetchSockets() make a Socket.IO server drop its events",
     file: "src/link/frame_queue.ts",
     guard: "!budget.take(",
