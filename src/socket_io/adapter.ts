@@ -311,11 +311,13 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
         this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });
       });
     const acknowledgements = new Acknowledgements(send, (sending) => this.#servers.track(sending));
+    // Visiting all sockets at each timeout would block a large server for seconds if thousands of events time out.
+    const asked = super.fetchSockets(optionsOf(to));
     const end = this.#wait(timeoutMs, () => {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
       // server that emitted the event.
-      for (const socket of this.nsp.sockets.values()) socket.acks.delete(packet.id);
+      void asked.then((sockets) => sockets.forEach(({ acks }) => acks.delete(packet.id)));
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
       acknowledgements.add(value);

@@ -198,6 +198,20 @@ describe("acknowledgements of clients", () => {
     await until("no socket waits", () => servers.all.every(({ socket }) => socket["acks"].size === 0));
   });
 
+  test("when an event times out, a server visits only the sockets that got the event", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b")];
+    const other = await new Promise<typeof b.socket>((resolve) =>
+      b.io.on("connection", resolve) && connectTo(b.url)
+    );
+    let visits = 0;
+    other["acks"].delete = () => ++visits > 0;
+    const [heard] = heardBy([b], "ignored");
+    a.io.to(b.socket.id).timeout(20).emit("ignored", () => {});
+    await until("the event has timed out", () => heard?.length === 1 && b.socket["acks"].size === 0);
+    expect(visits).toBe(0);
+  });
+
   test("a server forgets an event as soon as the clients of all other servers have acknowledged it", async () => {
     const { clock, timeoutMs, open } = watchedTimeout();
     await using servers = await three({ clock });
