@@ -1,59 +1,111 @@
-import type { Bytes } from "../lib/bytes.ts";
-import { encodeValue } from "./values.ts";
+import { ByteBudget } from "../lib/byte_budget.ts";
+import { type Bytes, hex } from "../lib/bytes.ts";
+import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { hasCode, reasonOf } from "../lib/errors.ts";
+import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS } from "./local_servers.ts";
+import { decodeValue, encodeValue } from "./values.ts";
 
-/** The maximum number of acknowledgements in one request. */
-const BATCH_MAX = 1_000;
-/** A batch of acknowledgements is full once it reaches this many bytes. */
-const BATCH_BYTES_MAX = 1_048_576;
+/** The name of the node-to-node requests that carry acknowledgements. */
+const REQUEST = "socket.io acks";
+/** The maximum total size of the acknowledgements that wait for one node, in bytes. */
+const WAITING_BYTES_MAX = 67_108_864;
+
+/** `eventId` is an id that `expect()` has returned, and `value` is encoded by `encodeValue()`. */
+type Acknowledgement = readonly [eventId: string, value: Bytes];
+
+interface Batch {
+  readonly acknowledgements: Acknowledgement[];
+  bytes: number;
+}
+
+/** The batches for one node. */
+interface Queue {
+  readonly budget: ByteBudget;
+  /** The newest batch, unless it is already in flight. */
+  open?: Batch | undefined;
+  /** Resolves when the newest batch has arrived or is lost. */
+  sent: Promise<void>;
+}
 
 /**
- * Passes the acknowledgements of this server's clients on to the server that waits for them. Acknowledgements
- * that arrive while `send` is pending are batched, because thousands of clients may answer at the same
- * moment, and a node accepts only a limited number of requests at once.
+ * Passes the acknowledgements of clients on to the servers that wait for them. At most one batch is in flight to
+ * each node, because acknowledgements share the node's request queue with the events. Otherwise, a client could
+ * fill that queue, and the events would be dropped.
  */
 export class Acknowledgements {
-  readonly #send: (values: readonly Bytes[]) => Promise<unknown>;
-  readonly #track: (sending: Promise<void>) => void;
-  readonly #waiting: Bytes[] = [];
-  #isSending = false;
+  readonly #cluster: AdapterCluster;
+  /** By the id of the event. */
+  readonly #callbacks = new Map<string, (value: unknown) => void>();
+  /** By nodeId. Has no empty queues. */
+  readonly #queues = new Map<string, Queue>();
 
-  /**
-   * `send` gets the values in the form that `encodeValue()` returns. Whenever sending starts, `track` gets a
-   * promise that resolves when nothing is left to send.
-   */
-  constructor(send: (values: readonly Bytes[]) => Promise<unknown>, track: (sending: Promise<void>) => void) {
-    this.#send = send;
-    this.#track = track;
+  constructor(cluster: AdapterCluster) {
+    this.#cluster = cluster;
+    cluster.onNodeRequest(REQUEST, (batch) => this.#receive(batch as Bytes));
+    cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
   }
 
-  add(value: unknown): void {
+  /** Returns a new id for an event. Calls `acknowledge` for each acknowledgement with that id, until `forget()`. */
+  expect(acknowledge: (value: unknown) => void): string {
+    const eventId = hex(this.#cluster.serving.random.bytes(8));
+    this.#callbacks.set(eventId, acknowledge);
+    return eventId;
+  }
+
+  forget(eventId: string): void {
+    this.#callbacks.delete(eventId);
+  }
+
+  /** Queues a client's acknowledgement for node `nodeId`. Never throws. */
+  send(nodeId: string, eventId: string, value: unknown): void {
+    let encoded: Bytes;
     try {
-      this.#waiting.push(encodeValue(value));
+      encoded = encodeValue(value);
     } catch {
-      // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as
-      // missing.
+      // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as missing.
       return;
     }
-    if (!this.#isSending) this.#track(this.#sendAll());
-  }
-
-  async #sendAll(): Promise<void> {
-    this.#isSending = true;
-    while (this.#waiting.length > 0) {
-      // Errors are ignored: they mean that the requesting server has gone or no longer waits for
-      // acknowledgements.
-      await this.#send(this.#nextBatch()).catch(() => {});
+    const bytes = eventId.length + encoded.byteLength;
+    const queue: Queue = this.#queues.get(nodeId) ??
+      { budget: new ByteBudget(WAITING_BYTES_MAX), sent: Promise.resolve() };
+    this.#queues.set(nodeId, queue);
+    if (!queue.budget.take(bytes)) return this.#warn("too much data is waiting");
+    if (queue.open === undefined || queue.open.bytes + bytes > BATCH_BYTES_MAX) {
+      const batch = queue.open = { acknowledgements: [], bytes: 0 };
+      queue.sent = queue.sent.then(() => this.#sendBatch(nodeId, queue, batch));
     }
-    this.#isSending = false;
+    queue.open.acknowledgements.push([eventId, encoded]);
+    queue.open.bytes += bytes;
   }
 
-  #nextBatch(): Bytes[] {
-    let bytes = 0;
-    const end = this.#waiting.findIndex(({ byteLength }, index) => {
-      const isFull = index === BATCH_MAX || bytes >= BATCH_BYTES_MAX;
-      bytes += byteLength;
-      return isFull;
-    });
-    return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end);
+  async #sendBatch(nodeId: string, queue: Queue, batch: Batch): Promise<void> {
+    if (queue.open === batch) queue.open = undefined;
+    try {
+      await this.#cluster.requestNode(nodeId, REQUEST, encodeCbor(batch.acknowledgements), {
+        timeoutMs: DELIVERY_MS,
+      });
+    } catch (thrown) {
+      // Other errors mean that the node has gone, or that one of its callbacks has failed.
+      if (hasCode(thrown, "backpressure") || hasCode(thrown, "too-large")) this.#warn(reasonOf(thrown));
+    }
+    queue.budget.give(batch.bytes);
+    if (queue.budget.used === 0) this.#queues.delete(nodeId);
+  }
+
+  #warn(reason: string): void {
+    this.#cluster.serving.logger.warn("acknowledgements for another Socket.IO server were lost", { reason });
+  }
+
+  #receive(batch: Bytes): void {
+    const errors: unknown[] = [];
+    for (const [eventId, value] of decodeCbor(batch) as Acknowledgement[]) {
+      try {
+        this.#callbacks.get(eventId)?.(decodeValue(value));
+      } catch (thrown) {
+        // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
+        errors.push(thrown);
+      }
+    }
+    if (errors.length > 0) throw errors[0];
   }
 }

@@ -1,10 +1,9 @@
-import { type Bytes, hex } from "../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
+import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
-import { Acknowledgements } from "./acknowledgements.ts";
+import type { Acknowledgements } from "./acknowledgements.ts";
 import {
   type AdapterCluster,
   type Answers,
@@ -53,9 +52,14 @@ export type Message =
   | { readonly type: "emitWithAck"; readonly args: readonly unknown[] }
   /**
    * The receiver answers with the number of clients that got the event. Later, it forwards the clients'
-   * acknowledgements by calling `requestNode()` with the topic `acks`.
+   * acknowledgements with `Acknowledgements.send()`.
    */
-  | { readonly type: "broadcastWithAck"; readonly packet: object; readonly to: Target; readonly acks: string }
+  | {
+    readonly type: "broadcastWithAck";
+    readonly packet: object;
+    readonly to: Target;
+    readonly eventId: string;
+  }
   /** The answer is a list of `RemoteSocket`, each encoded with `encodeValue()`, or null if too late. */
   | { readonly type: "fetch"; readonly to: Target }
   /** Counts the servers. Each server answers with `true`. */
@@ -80,6 +84,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   readonly namespace: string;
   readonly #cluster: AdapterCluster;
   readonly #servers: LocalServers<Message>;
+  readonly #acknowledgements: Acknowledgements;
   readonly #events: SocketIoNamespace;
   #id = 0;
   #isOpen = false;
@@ -91,12 +96,18 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #reached: Promise<number> | undefined;
 
-  constructor(namespace: SocketIoNamespace, cluster: AdapterCluster, servers: LocalServers<Message>) {
+  constructor(
+    namespace: SocketIoNamespace,
+    cluster: AdapterCluster,
+    servers: LocalServers<Message>,
+    acknowledgements: Acknowledgements,
+  ) {
     super(namespace);
     this.namespace = namespace.name;
     this.#events = namespace;
     this.#cluster = cluster;
     this.#servers = servers;
+    this.#acknowledgements = acknowledgements;
   }
 
   /** Starts to receive the messages of other servers. Idempotent. */
@@ -166,20 +177,16 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     countClients: (clients: number) => void,
     acknowledge: (value: unknown) => void,
   ): Promise<number> {
-    const { random } = this.#cluster.serving;
     const timeoutMs = timeoutOf(options.flags);
-    const acks = `socket.io ack ${hex(random.bytes(8))}`;
     let expected = Infinity;
     let received = 0;
-    // The handler keeps the event and all its acknowledgements in memory, so it is removed as early as possible.
-    const stop = this.#cluster.onNodeRequest(acks, (batch) => {
-      const values = decodeCbor(batch as Bytes) as Bytes[];
-      received += values.length;
-      if (received >= expected) end();
-      for (const value of values) acknowledge(decodeValue(value));
+    // The callback keeps the event and all its acknowledgements in memory, so it is removed as early as possible.
+    const eventId = this.#acknowledgements.expect((value) => {
+      if (++received >= expected) end();
+      acknowledge(value);
     });
-    const end = this.#main.#wait(timeoutMs, stop);
-    const message = { type: "broadcastWithAck", packet, to: targetOf(options), acks } as const;
+    const end = this.#main.#wait(timeoutMs, () => this.#acknowledgements.forget(eventId));
+    const message = { type: "broadcastWithAck", packet, to: targetOf(options), eventId } as const;
     // A request that times out is removed from the queue, so a short timeout would drop the event. Socket.IO has
     // its own timer for the acknowledgements.
     return this.#ask<number>(message, Math.max(timeoutMs, DELIVERY_MS)).then((answers) => {
@@ -300,27 +307,18 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    * Sends an event to this server's clients, and forwards their acknowledgements to `nodeId`. Returns the
    * number of clients.
    */
-  #askClients({ packet, to, acks }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
+  #askClients({ packet, to, eventId }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
-    // A request that times out is removed from the queue, so it must last as long as the other server waits.
-    const timeoutMs = timeoutOf(to.flags);
-    const send = (values: readonly Bytes[]): Promise<unknown> =>
-      this.#servers.sendAcknowledgements(nodeId, acks, encodeCbor(values), timeoutMs).catch((thrown) => {
-        if (!hasCode(thrown, "backpressure") && !hasCode(thrown, "too-large")) throw thrown;
-        const warning = "acknowledgements for another Socket.IO server were lost";
-        this.#cluster.serving.logger.warn(warning, { reason: reasonOf(thrown) });
-      });
-    const acknowledgements = new Acknowledgements(send, (sending) => this.#servers.track(sending));
     // Visiting all sockets at each timeout would block a large server for seconds if thousands of events time out.
     const asked = super.fetchSockets(optionsOf(to));
-    const end = this.#wait(timeoutMs, () => {
+    const end = this.#wait(timeoutOf(to.flags), () => {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
       // server that emitted the event.
       void asked.then((sockets) => sockets.forEach(({ acks }) => acks.delete(packet.id)));
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
-      acknowledgements.add(value);
+      this.#acknowledgements.send(nodeId, eventId, value);
       if (--missing === 0) end();
     });
     if (missing === 0) end();

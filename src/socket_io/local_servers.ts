@@ -14,7 +14,7 @@ const REQUEST = "socket.io";
 /**
  * A batch is sent at once when it exceeds this many bytes. A smaller batch is usually sent in a microtask.
  */
-const BATCH_BYTES_MAX = 1_048_576;
+export const BATCH_BYTES_MAX = 1_048_576;
 /**
  * Each `BUSY_REQUESTS` requests in flight delay the next batch by 1 ms, so that it collects more messages. Without
  * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request limit.
@@ -56,16 +56,6 @@ const BACKLOG_BYTES_MAX = 33_554_432;
  * for the batches that several peers send during a short pause of this node.
  */
 const BATCH_OVERHEAD_BYTES = 512;
-/**
- * The maximum total size, in bytes, of the acknowledgements that are in flight to one node. They share a queue with
- * the events for that node. Without this limit, a client could fill the queue, and the events would be dropped.
- */
-const ACKNOWLEDGEMENTS_BYTES_MAX = 8_388_608;
-/**
- * How many bytes each request with acknowledgements counts in addition to its length. A node allows 10,000 requests
- * in flight to a peer, and this leaves about 2,000 of them for events.
- */
-const ACKNOWLEDGEMENTS_OVERHEAD_BYTES = 1_024;
 /** The warning that is logged if a server does not answer. */
 export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
@@ -127,8 +117,6 @@ export class LocalServers<Message> {
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
-  /** By nodeId. Has an entry only while acknowledgements are in flight to that node. */
-  readonly #acknowledgementBudgets = new Map<string, ByteBudget>();
   #stopListening: (() => void) | undefined;
   #lastId = 0;
   #batch: Envelope[] = [];
@@ -195,31 +183,15 @@ export class LocalServers<Message> {
     const encoded = encodeValue(message);
     this.#flush();
     const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
-    this.track(delivery);
+    this.#track(delivery);
     return delivery.then((replies) => {
       this.#logFailures(ANSWERS_MISSING, replies);
       return answersIn<Answer>(replies);
     });
   }
 
-  /** Sends acknowledgements of clients with `requestNode()`. Rejects with `backpressure` if too many are in flight. */
-  async sendAcknowledgements(nodeId: string, topic: string, bytes: Bytes, timeoutMs: number): Promise<void> {
-    const budget = this.#acknowledgementBudgets.get(nodeId) ?? new ByteBudget(ACKNOWLEDGEMENTS_BYTES_MAX);
-    const size = bytes.byteLength + ACKNOWLEDGEMENTS_OVERHEAD_BYTES;
-    if (!budget.take(size)) {
-      throw new FlotillaError("backpressure", "cannot send acknowledgements: too much data is waiting");
-    }
-    this.#acknowledgementBudgets.set(nodeId, budget);
-    try {
-      await this.#cluster.requestNode(nodeId, topic, bytes, { timeoutMs });
-    } finally {
-      budget.give(size);
-      if (budget.used === 0) this.#acknowledgementBudgets.delete(nodeId);
-    }
-  }
-
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
-  track(delivery: Promise<unknown>): void {
+  #track(delivery: Promise<unknown>): void {
     this.#deliveries.add(delivery);
     void delivery.then(() => this.#deliveries.delete(delivery));
   }
@@ -240,7 +212,7 @@ export class LocalServers<Message> {
       const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
       this.#logFailures("other Socket.IO servers may have missed events", others);
     });
-    this.track(delivery);
+    this.#track(delivery);
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {

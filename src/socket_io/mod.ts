@@ -11,6 +11,7 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { having } from "../lib/option_rules.ts";
 import type { SocketIoAdapter } from "../lib/socket_io_adapter.ts";
+import { Acknowledgements } from "./acknowledgements.ts";
 import { ClusterAdapter, type Message, type SocketIoNamespace } from "./adapter.ts";
 import { type AdapterCluster, LocalServers } from "./local_servers.ts";
 
@@ -38,12 +39,14 @@ export function createAdapter(cluster: AdapterCluster): (namespace: SocketIoName
 
 function factoryFor(cluster: AdapterCluster): (namespace: SocketIoNamespace) => ClusterAdapter {
   const servers = new LocalServers<Message>(cluster);
+  const acknowledgements = new Acknowledgements(cluster);
   // If the application sets the adapter twice, Socket.IO does not close the first one. Two adapters for one
   // namespace would act as two servers.
   const adapters = new WeakMap<SocketIoNamespace, ClusterAdapter>();
   // Socket.IO calls this function with `new`, so it cannot be an arrow function.
   return function (namespace) {
-    const adapter = adapters.get(namespace) ?? new ClusterAdapter(namespace, cluster, servers);
+    const adapter = adapters.get(namespace) ??
+      new ClusterAdapter(namespace, cluster, servers, acknowledgements);
     adapters.set(namespace, adapter);
     // Socket.IO 4.8.1 and older never call the adapter's `init()`.
     adapter.open();

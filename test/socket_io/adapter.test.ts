@@ -244,27 +244,6 @@ describe("acknowledgements of clients", () => {
     expect(await answers).toEqual(["b"]);
   });
 
-  test("a server logs a warning if it drops acknowledgements because its queue is full", async () => {
-    const warnings: unknown[] = [];
-    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    await using servers = await three({ logger, peerTimeoutMs: 60_000 });
-    const [a, b] = servers.all;
-    const callbacks: ((value: unknown) => void)[] = [];
-    b.client.on("photo", (callback: (value: unknown) => void) => void callbacks.push(callback));
-    for (let count = 0; count < 16; count++) {
-      const options = { rooms: new Set([b.socket.id]), flags: { timeout: 60_000 } };
-      // Calls the adapter directly, because the timer of `emit()` would outlive this test.
-      a.io.sockets.adapter.broadcastWithAck({ type: 2, data: ["photo"] }, options, () => {}, () => {});
-    }
-    await until("the client has all events", () => callbacks.length === 16);
-    servers.hub.partition([["a"], ["b", "c"]]);
-    for (const callback of callbacks) callback(Buffer.alloc(900_000));
-    await until(
-      "b warns",
-      () => warnings.includes("acknowledgements for another Socket.IO server were lost"),
-    );
-  });
-
   test(
     "an acknowledgement that is queued for a slow node for longer than deliveryTimeoutMs still arrives",
     async () => {

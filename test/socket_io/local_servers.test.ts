@@ -84,24 +84,6 @@ test("a node that pauses for less than a long peerTimeoutMs misses none of a ste
   expect(received).toBe(10_100);
 });
 
-test("many short acknowledgements cannot use up the requests that a node needs for events", async () => {
-  const sim = new SimCluster(1);
-  const [a, b] = [await sim.node("a"), await sim.node("b")];
-  await sim.whole();
-  const received: string[] = [];
-  new LocalServers<string>(b.cluster).join({ namespace: "/", receive: (text) => void received.push(text) });
-  // The requests stay in flight until they time out.
-  b.cluster.onNodeRequest("acks", () => new Promise(() => {}));
-  const servers = new LocalServers<string>(a.cluster);
-  const id = servers.join({ namespace: "/", receive: () => undefined });
-  for (let count = 0; count < 10_000; count++) {
-    servers.sendAcknowledgements("b", "acks", new Uint8Array(1), 1_000).catch(() => {});
-  }
-  servers.tell(id, "/", "event");
-  await sim.stop();
-  expect(received).toEqual(["event"]);
-});
-
 test("a burst of events for many clients is handled over several turns of the event loop, in order", async () => {
   const sim = new SimCluster(1);
   const [a, b] = [await sim.node("a"), await sim.node("b")];

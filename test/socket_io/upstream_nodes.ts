@@ -3,6 +3,7 @@
  * and provides `adapterFor()`, with which those tests create their adapters.
  */
 import net from "node:net";
+import type { Clock, Timer } from "../../src/lib/clock.ts";
 import { type AdapterCluster, createAdapter, type SocketIoNamespace } from "../../src/socket_io/mod.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
@@ -25,7 +26,15 @@ class WatchedNode {
   readonly members: object;
 
   constructor({ cluster }: ServedNode) {
-    let asking = 0, acknowledging = 0;
+    let asking = 0;
+    const { clock } = cluster.serving;
+    /** The adapter has one timer for each event that waits for acknowledgements. */
+    const timers = new Set<Timer>();
+    const timer: Clock["timer"] = (delayMs, fire) => {
+      const started = clock.timer(delayMs, fire);
+      if (delayMs > 0) timers.add(started);
+      return { cancel: () => (timers.delete(started), started.cancel()) };
+    };
     const members = {
       /** The tests set this to true to see what happens when a message cannot be sent. */
       shouldFailPublish: false,
@@ -36,30 +45,18 @@ class WatchedNode {
         },
       },
       /** The number of broadcasts that still wait for acknowledgements. */
-      ackRequests: {
-        get size(): number {
-          return acknowledging;
-        },
-      },
+      ackRequests: timers,
     };
     const watched: AdapterCluster = {
       nodeId: cluster.nodeId,
-      serving: cluster.serving,
+      serving: { ...cluster.serving, clock: { ...clock, timer } },
       requestNode: cluster.requestNode,
       async requestNodes(...args) {
         if (members.shouldFailPublish) throw new Error("publish failed");
         asking++;
         return await cluster.requestNodes(...args).finally(() => asking--);
       },
-      onNodeRequest(name, handler) {
-        const stop = cluster.onNodeRequest(name, handler);
-        if (!name.includes("ack")) return stop;
-        acknowledging++;
-        return () => {
-          acknowledging--;
-          stop();
-        };
-      },
+      onNodeRequest: cluster.onNodeRequest,
     };
     this.createAdapter = createAdapter(watched);
     this.members = members;
