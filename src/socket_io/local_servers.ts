@@ -1,6 +1,6 @@
 import type { Cluster } from "../cluster/contract.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
-import { type Bytes, hex } from "../lib/bytes.ts";
+import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
@@ -14,7 +14,7 @@ const REQUEST = "socket.io";
 /**
  * A batch is sent at once when it exceeds this many bytes. A smaller batch is usually sent in a microtask.
  */
-const BATCH_BYTES_MAX = 1_048_576;
+export const BATCH_BYTES_MAX = 1_048_576;
 /**
  * Each `BUSY_REQUESTS` requests in flight delay the next batch by 1 ms, so that it collects more messages. Without
  * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request limit.
@@ -56,11 +56,6 @@ const BACKLOG_BYTES_MAX = 33_554_432;
  * for the batches that several peers send during a short pause of this node.
  */
 const BATCH_OVERHEAD_BYTES = 512;
-/**
- * The maximum total size, in bytes, of the acknowledgements that are in flight to one node. They share a queue with
- * the events for that node. Without this limit, a client could fill the queue, and the events would be dropped.
- */
-const ACKNOWLEDGEMENTS_BYTES_MAX = 8_388_608;
 /** The warning that is logged if a server does not answer. */
 export const ANSWERS_MISSING = "answers of other Socket.IO servers are missing";
 
@@ -71,8 +66,8 @@ export interface AdapterCluster
     readonly clock: Clock;
     readonly logger: Logger;
     readonly random: Random;
-    /** Makes a graceful shutdown of the node wait for `work`. */
-    handling(work: Promise<unknown>): void;
+    /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
+    beforeStop(flush: () => Promise<unknown>): void;
   };
 }
 
@@ -98,8 +93,11 @@ export interface Answers<Answer> {
 
 type Reply = string | Bytes | FlotillaError;
 
-/** A message in a batch. `sender` is an id that `join()` has returned. */
-type Envelope = readonly [sender: string, namespace: string, message: Uint8Array];
+/**
+ * A message in a batch. `sender` is an id that `join()` has returned, and `lastId` is the highest such id at the time
+ * of sending. Both have a meaning only on the sending node.
+ */
+type Envelope = readonly [sender: number, namespace: string, message: Uint8Array, lastId: number];
 
 /**
  * The Socket.IO servers of this process that use one cluster. Sends their messages to the servers of all
@@ -112,16 +110,15 @@ export class LocalServers<Message> {
   /** Paces the decoding of the answers to this node's `fetchSockets()` calls. */
   readonly decodings: PacedQueue;
   readonly #cluster: AdapterCluster;
-  readonly #byName = new Map<string, Map<string, LocalNamespace<Message>>>();
+  readonly #byName = new Map<string, Map<number, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
-  /** By nodeId. Has an entry only while acknowledgements are in flight to that node. */
-  readonly #acknowledgementBudgets = new Map<string, ByteBudget>();
   #stopListening: (() => void) | undefined;
+  #lastId = 0;
   #batch: Envelope[] = [];
   #batchBytes = 0;
   #requestsInFlight = 0;
@@ -131,11 +128,16 @@ export class LocalServers<Message> {
     this.encodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
     this.decodings = new PacedQueue(cluster.serving.clock, TURN_SOCKETS_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
+    // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
+    cluster.serving.beforeStop(() => {
+      this.#flush();
+      return Promise.all(this.#deliveries);
+    });
   }
 
   /** Registers a server's namespace. Returns the `sender` id to pass to `tell()` and `ask()`. */
-  join(local: LocalNamespace<Message>): string {
-    const id = hex(this.#cluster.serving.random.bytes(8));
+  join(local: LocalNamespace<Message>): number {
+    const id = ++this.#lastId;
     const { namespace } = local;
     this.#stopListening ??= this.#cluster.onNodeRequest(
       REQUEST,
@@ -148,29 +150,24 @@ export class LocalServers<Message> {
   }
 
   /** Undoes `join()`. Idempotent. */
-  leave(id: string, namespace: string): void {
-    // Sends the pending batch now, because the node may shut down before the scheduled flush.
-    this.#flush();
+  leave(id: number, namespace: string): void {
     const locals = this.#byName.get(namespace);
     locals?.delete(id);
     if (locals?.size === 0) this.#byName.delete(namespace);
     if (this.#byName.size > 0) return;
     this.#stopListening?.();
     this.#stopListening = undefined;
-    // The last Socket.IO server on this node has closed. Make the node's shutdown wait for the queued
-    // batches, so that they are not lost.
-    this.#cluster.serving.handling(Promise.all(this.#deliveries));
   }
 
   /**
    * Sends a message to `namespace` on all servers except `sender`. Throws if the message cannot be encoded.
    */
-  tell(sender: string, namespace: string, message: Message): void {
+  tell(sender: number, namespace: string, message: Message): void {
     const encoded = encodeValue(message);
     // A very long message gets its own batch, so that no other message is lost if a node refuses the batch as
     // too large.
     if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
-    this.#batch.push([sender, namespace, encoded]);
+    this.#batch.push([sender, namespace, encoded, this.#lastId]);
     this.#batchBytes += namespace.length + encoded.byteLength;
     if (this.#batchBytes > BATCH_BYTES_MAX) this.#flush();
     else if (this.#batch.length === 1) this.#flushLater();
@@ -178,38 +175,23 @@ export class LocalServers<Message> {
 
   /** Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. */
   ask<Answer>(
-    sender: string,
+    sender: number,
     namespace: string,
     message: Message,
     timeoutMs: number,
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
     this.#flush();
-    const delivery = this.#send([[sender, namespace, encoded]], timeoutMs);
-    this.track(delivery);
+    const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
+    this.#track(delivery);
     return delivery.then((replies) => {
       this.#logFailures(ANSWERS_MISSING, replies);
       return answersIn<Answer>(replies);
     });
   }
 
-  /** Sends acknowledgements of clients with `requestNode()`. Rejects with `backpressure` if too many are in flight. */
-  async sendAcknowledgements(nodeId: string, topic: string, bytes: Bytes, timeoutMs: number): Promise<void> {
-    const budget = this.#acknowledgementBudgets.get(nodeId) ?? new ByteBudget(ACKNOWLEDGEMENTS_BYTES_MAX);
-    if (!budget.take(bytes.byteLength)) {
-      throw new FlotillaError("backpressure", "cannot send acknowledgements: too much data is waiting");
-    }
-    this.#acknowledgementBudgets.set(nodeId, budget);
-    try {
-      await this.#cluster.requestNode(nodeId, topic, bytes, { timeoutMs });
-    } finally {
-      budget.give(bytes.byteLength);
-      if (budget.used === 0) this.#acknowledgementBudgets.delete(nodeId);
-    }
-  }
-
-  /** Makes a shutdown wait for `delivery` if the last server closes first. `delivery` must not reject. */
-  track(delivery: Promise<unknown>): void {
+  /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
+  #track(delivery: Promise<unknown>): void {
     this.#deliveries.add(delivery);
     void delivery.then(() => this.#deliveries.delete(delivery));
   }
@@ -230,7 +212,7 @@ export class LocalServers<Message> {
       const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
       this.#logFailures("other Socket.IO servers may have missed events", others);
     });
-    this.track(delivery);
+    this.#track(delivery);
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {
@@ -277,12 +259,22 @@ export class LocalServers<Message> {
     return given.length === 0 ? "" : encodeValue(given);
   }
 
-  /** Whether a batch has a message for a local server other than the sender of that message. */
+  /** Whether a batch of this node has a message for a local server. */
   #hasReceiver(data: Bytes): boolean {
-    return (decodeCbor(data) as Envelope[]).some(([sender, namespace]) => {
-      const locals = this.#byName.get(namespace);
-      return locals !== undefined && locals.size > (locals.has(sender) ? 1 : 0);
-    });
+    const { nodeId } = this.#cluster;
+    return (decodeCbor(data) as Envelope[]).some((envelope) =>
+      this.#receiversOf(envelope, nodeId).length > 0
+    );
+  }
+
+  /** Returns the local namespaces that get a message from node `nodeId`. */
+  #receiversOf([sender, namespace, , lastId]: Envelope, nodeId: string): LocalNamespace<Message>[] {
+    const receivers: LocalNamespace<Message>[] = [];
+    for (const [id, local] of this.#byName.get(namespace) ?? []) {
+      // A namespace that has joined after the message was sent may be the sender, closed and created again.
+      if (nodeId !== this.#cluster.nodeId || (id !== sender && id <= lastId)) receivers.push(local);
+    }
+    return receivers;
   }
 
   /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
@@ -303,11 +295,11 @@ export class LocalServers<Message> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
     const { clock } = this.#cluster.serving;
-    for (const [sender, namespace, encoded] of envelopes) {
+    for (const envelope of envelopes) {
+      const [, , encoded] = envelope;
       const startedAt = clock.now();
       let cost = 0;
-      for (const [id, local] of this.#byName.get(namespace) ?? []) {
-        if (id === sender) continue;
+      for (const local of this.#receiversOf(envelope, nodeId)) {
         try {
           const message = decodeValue(encoded) as Message;
           cost += local.countTargets?.(message) ?? 0;

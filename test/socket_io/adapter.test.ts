@@ -198,6 +198,20 @@ describe("acknowledgements of clients", () => {
     await until("no socket waits", () => servers.all.every(({ socket }) => socket["acks"].size === 0));
   });
 
+  test("when an event times out, a server visits only the sockets that got the event", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b")];
+    const other = await new Promise<typeof b.socket>((resolve) =>
+      b.io.on("connection", resolve) && connectTo(b.url)
+    );
+    let visits = 0;
+    other["acks"].delete = () => ++visits > 0;
+    const [heard] = heardBy([b], "ignored");
+    a.io.to(b.socket.id).timeout(20).emit("ignored", () => {});
+    await until("the event has timed out", () => heard?.length === 1 && b.socket["acks"].size === 0);
+    expect(visits).toBe(0);
+  });
+
   test("a server forgets an event as soon as the clients of all other servers have acknowledged it", async () => {
     const { clock, timeoutMs, open } = watchedTimeout();
     await using servers = await three({ clock });
@@ -228,27 +242,6 @@ describe("acknowledgements of clients", () => {
     const answers = room.except(`${leaving.id}`).timeout(5_000).emitWithAck("who");
     room.local.disconnectSockets();
     expect(await answers).toEqual(["b"]);
-  });
-
-  test("a server logs a warning if it drops acknowledgements because its queue is full", async () => {
-    const warnings: unknown[] = [];
-    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
-    await using servers = await three({ logger, peerTimeoutMs: 60_000 });
-    const [a, b] = servers.all;
-    const callbacks: ((value: unknown) => void)[] = [];
-    b.client.on("photo", (callback: (value: unknown) => void) => void callbacks.push(callback));
-    for (let count = 0; count < 16; count++) {
-      const options = { rooms: new Set([b.socket.id]), flags: { timeout: 60_000 } };
-      // Calls the adapter directly, because the timer of `emit()` would outlive this test.
-      a.io.sockets.adapter.broadcastWithAck({ type: 2, data: ["photo"] }, options, () => {}, () => {});
-    }
-    await until("the client has all events", () => callbacks.length === 16);
-    servers.hub.partition([["a"], ["b", "c"]]);
-    for (const callback of callbacks) callback(Buffer.alloc(900_000));
-    await until(
-      "b warns",
-      () => warnings.includes("acknowledgements for another Socket.IO server were lost"),
-    );
   });
 
   test(
@@ -648,6 +641,36 @@ describe("nodes", () => {
     expect(heard).toEqual([["news", 1]]);
   });
 
+  test("a server whose adapter is set twice keeps its sockets, and gets each event once and none of its own", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    a.io.adapter(createAdapter(a.cluster));
+    const heard: unknown[] = [];
+    a.io.on("news", (from: unknown) => void heard.push(from));
+    for (const { io, cluster } of [a, b]) io.serverSideEmit("news", cluster.nodeId);
+    expect(await b.io.sockets.adapter.serverCount()).toBe(3);
+    expect(heard).toEqual(["b"]);
+    expect(await a.io.local.fetchSockets()).toHaveLength(1);
+  });
+
+  test("a dynamic namespace that is created again does not get the events that it emitted before", async () => {
+    await using servers = await three();
+    const emitter = await startServer(servers.all[0].cluster, { cleanupEmptyChildNamespaces: true });
+    servers.all.push(emitter);
+    emitter.io.of(/^\/room-\d+$/);
+    const client = emitter.client.io.socket("/room-7");
+    await until("the client is connected", () => client.connected);
+    const removed = emitter.io.of("/room-7");
+    removed.serverSideEmit("news", "before");
+    removed.local.disconnectSockets();
+    const heard: unknown[] = [];
+    emitter.io.of("/room-7").on("news", (value: unknown) => void heard.push(value));
+    // An application may still use the removed namespace, for example through `socket.nsp`.
+    removed.serverSideEmit("news", "after");
+    await emitter.io.sockets.adapter.serverCount();
+    expect(heard).toEqual(["after"]);
+  });
+
   test("a server that is closed and reattached receives events from the other servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
@@ -685,16 +708,22 @@ describe("nodes", () => {
     await until("the event is there", () => heard?.length === 1);
   });
 
-  test("after io.close(), shutdown() waits until a burst of events has reached the other nodes", async () => {
-    await using servers = await three();
-    const [a, b] = servers.all;
-    let heard = 0;
-    b.io.on("left", () => void heard++);
-    for (let count = 0; count < 60; count++) a.io.serverSideEmit("left", Buffer.alloc(100_000));
-    void a.io.close();
-    await a.cluster.shutdown();
-    expect(heard).toBe(60);
-  });
+  test.each(["before io.close()", "after io.close()", "without io.close()"])(
+    "shutdown() waits until a burst of events that were emitted %s has reached the other nodes",
+    async (when) => {
+      await using servers = await three();
+      const [a, b] = servers.all;
+      let heard = 0;
+      b.io.on("left", () => void heard++);
+      if (when === "after io.close()") void a.io.close();
+      // The burst is larger than the lane, so that a part of it waits in the queue.
+      servers.hub.setFaults({ latencyMs: 50 }, "a", "b");
+      for (let count = 0; count < 100; count++) a.io.serverSideEmit("left", Buffer.alloc(100_000));
+      if (when === "before io.close()") void a.io.close();
+      await a.cluster.shutdown();
+      expect(heard).toBe(100);
+    },
+  );
 
   test("after io.close(), shutdown() waits until the acknowledgements of its clients have been passed on", async () => {
     await using servers = await three();
