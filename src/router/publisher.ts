@@ -66,6 +66,7 @@ const PAUSE_MS = 1;
  * client.
  */
 const UNCONFIRMED: Published = { connections: 0, unknown: 1 };
+const NOBODY: Published = { connections: 0, unknown: 0 };
 
 /** The sender of a publication: a local connection, or this node itself. */
 export type Sender = Pick<MessageInfo, "connectionId" | "userId">;
@@ -312,7 +313,9 @@ export class Publisher implements LinkService {
     if (reason !== "left" && reason !== "restarted") this.#losses++;
     this.#suspects.delete(session);
     if (this.#peers.get(session.nodeId)?.session === session) this.#peers.delete(session.nodeId);
-    this.#answers.end(session);
+    // A node closes all its clients before it leaves. So the publications in flight had no recipients there.
+    if (reason === "left") this.#answers.answered(session, 0, NOBODY, Infinity);
+    else this.#answers.end(session);
   }
 
   // --- To this node's own connections ---

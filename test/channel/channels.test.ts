@@ -1550,6 +1550,23 @@ describe("a node that does not answer", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("x"))).toEqual({ connections: 1, unknown: 1 });
   });
 
+  test("publish() and broadcast() do not count a node that shuts down as `unknown`", async () => {
+    await using it = await world();
+    const { sim, a, c } = it;
+    c.connect("cat");
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("cat"));
+    sim.hub.setFaults({ latencyMs: 20 });
+    await sim.settle(c.cluster.shutdown());
+    // Node a has not learned of the shutdown yet.
+    expect(a.events).not.toContain("down c left");
+    const nobody = { connections: 0, unknown: 0 };
+    expect(await sim.settle(Promise.all([room.publish("x"), a.cluster.broadcast("x")]))).toEqual([
+      nobody,
+      nobody,
+    ]);
+  });
+
   test("publish() does not wait for a node once that node is suspected to be down", async () => {
     await using it = await world();
     const { sim, a, c } = it;
