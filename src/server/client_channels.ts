@@ -31,6 +31,11 @@ const UNPACED_CHANNELS = 16;
 const PACED_JOBS_MAX = SAVED_RENEWALS_MAX;
 /** A client can subscribe to this many channels even if the node has reached `nodeSubscriptionsMax`. */
 const OWN_CHANNELS = 16;
+/**
+ * Admitting a waiting presence subscription costs at least as much as reading this many members. Otherwise, all
+ * subscriptions that wait for one channel would start in the same turn, once that channel has a watcher.
+ */
+const WATCH_COST_MIN = 10;
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -372,7 +377,7 @@ export class ClientChannels {
     for (const watch of watches) {
       watches.delete(watch);
       watch.admit();
-      yield watch.cost();
+      yield Math.max(watch.cost(), WATCH_COST_MIN);
     }
     this.#watches = undefined;
   }

@@ -526,6 +526,24 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a node admits waiting presence subscriptions over several turns, even once it has read the members", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    for (let index = 0; index < 100; index++) {
+      node.connect(`${index}`);
+      await node.cluster.channel("room").add(`${index}`);
+    }
+    const eve = clientOf(node, "eve");
+    let subscribed = 0;
+    const all = Array.from({ length: 1_200 }, () => eve.subscribe("room", true).then(() => subscribed++));
+    // The first turn admits 100 subscriptions, because the node has not read the members yet.
+    await sim.clock.runUntil(() => subscribed > 100);
+    expect(subscribed).toBe(1_100);
+    await sim.settle(Promise.all(all));
+    await sim.stop();
+  });
+
   test("a node batches a client's concurrent presence subscriptions when it sends them to its peers", async () => {
     const sim = new SimCluster(3);
     const options = { channels: { "*": { presence: true } } };

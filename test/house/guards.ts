@@ -605,6 +605,15 @@ const PROTECTIONS: readonly Guard[] = [
       "if a client watches many large channels at once, a node reads their members over several turns",
   },
   {
+    harm: "clients block a node with many presence subscriptions that wait for the same channel",
+    file: "src/server/client_channels.ts",
+    guard: "Math.max(watch.cost(), WATCH_COST_MIN)",
+    instead: "watch.cost()",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a node admits waiting presence subscriptions over several turns, even once it has read the members",
+  },
+  {
     harm: "a client blocks a node by asking for the presence events of many large channels, and then closing",
     file: "src/server/client_channels.ts",
     guard: "if (!this.#isWanted(channel, wish)) return;",
