@@ -4,11 +4,16 @@
 export const HEARTBEAT_MS = 2_000;
 /** A frame is sealed once it reaches this many bytes. Its last entry may exceed the limit. */
 export const FRAME_BYTES_MAX = 32_768;
-/** Replication to a peer pauses while this many bytes are queued on the session's control lane. */
-export const LANE_PENDING_BYTES_MAX = 262_144;
+/** A snapshot pauses while this many bytes are queued on the session's control lane. */
+export const SNAPSHOT_PENDING_BYTES_MAX = 262_144;
+/**
+ * Changes pause while this many bytes are queued on that lane. All tables share the lane, so with the same limit as
+ * for snapshots, a long snapshot of one table would hold back the changes of the others.
+ */
+export const LANE_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 2 * FRAME_BYTES_MAX;
 /**
  * The delay before sending the remaining changes to a peer whose lane was congested, in ms. Together with
- * `LANE_PENDING_BYTES_MAX`, it limits a snapshot to about 50 MB a second.
+ * `SNAPSHOT_PENDING_BYTES_MAX`, it limits a snapshot to about 50 MB a second.
  */
 export const BEHIND_POLL_MS = 5;
 /**

@@ -1,7 +1,7 @@
 import type { Bytes } from "../lib/bytes.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
-import { FRAME_BYTES_MAX, LANE_PENDING_BYTES_MAX } from "./options.ts";
+import { FRAME_BYTES_MAX, LANE_PENDING_BYTES_MAX, SNAPSHOT_PENDING_BYTES_MAX } from "./options.ts";
 import type { ReplicationStats } from "./stats.ts";
 import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
 
@@ -12,8 +12,8 @@ import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
  * Claims may change while the snapshot is being sent. The changes are sent before the next piece, so that the
  * peer can apply all frames in the order in which they arrive.
  *
- * Sending pauses while `LANE_PENDING_BYTES_MAX` bytes are queued on the control lane. If the log drops unsent
- * changes during the pause, the peer gets a new snapshot.
+ * Sending pauses while `LANE_PENDING_BYTES_MAX` bytes are queued on the control lane, and a snapshot pauses
+ * earlier. If the log drops unsent changes during the pause, the peer gets a new snapshot.
  */
 export class ClaimSender {
   readonly #session: Session;
@@ -49,8 +49,8 @@ export class ClaimSender {
   }
 
   /**
-   * Sends frames until the lane's backlog reaches `LANE_PENDING_BYTES_MAX`. Returns true if nothing is left
-   * to send, or if a send failed because the session has ended. Call `ChangeLog.seal()` first.
+   * Sends frames until the lane's backlog reaches its limit. Returns true if nothing is left to send, or if a
+   * send failed because the session has ended. Call `ChangeLog.seal()` first.
    */
   pump(): boolean {
     const { log } = this.#claims;
@@ -63,6 +63,7 @@ export class ClaimSender {
       } else if (this.#snapshotWanted) {
         if (!this.#begin()) return true;
       } else if (this.#snapshot !== undefined) {
+        if (this.#session.pendingBytes(CONTROL) >= SNAPSHOT_PENDING_BYTES_MAX) return false;
         if (!this.#continue(this.#snapshot)) return true;
       } else {
         return true;

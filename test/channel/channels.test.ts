@@ -82,6 +82,27 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
+  test("add() in a channel without presence does not wait until a new node has received all members", async () => {
+    const sim = new SimCluster(7);
+    sim.hub.setFaults({ latencyMs: 10 });
+    const a = await sim.node("a", ROOMS);
+    await sim.clock.runUntil(() => a.cluster.ready);
+    a.connect("alice");
+    for (let index = 0; index < 3_000; index++) {
+      a.connect(`${index}`);
+      await a.cluster.channel("room:1").add(`${index}`, { info: "i".repeat(1_000) });
+    }
+    const b = await sim.node("b", ROOMS);
+    await sim.clock.runUntil(() => a.events.includes("up b"));
+    // By then, the snapshot of the members has filled the control lane.
+    await sim.clock.advance(37);
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    const addedAt = sim.clock.now();
+    await sim.clock.runUntil(() => b.cluster.ready);
+    expect(sim.clock.now() - addedAt).toBeGreaterThan(100);
+    await sim.stop();
+  });
+
   test("publish() on a starting node reports `unknown` if a peer is lost before the node has joined", async () => {
     await using it = await world();
     const { sim, a } = it;

@@ -605,6 +605,14 @@ const PROTECTIONS: readonly Guard[] = [
       "if a client watches many large channels at once, a node reads their members over several turns",
   },
   {
+    harm: "the snapshot of the members holds back new subscriptions and routes",
+    file: "src/replica/sender.ts",
+    guard: "if (this.#session.pendingBytes(CONTROL) >= SNAPSHOT_PENDING_BYTES_MAX) return false;",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "add() in a channel without presence does not wait until a new node has received all members",
+  },
+  {
     harm: "clients block a node with many presence subscriptions that wait for the same channel",
     file: "src/server/client_channels.ts",
     guard: "Math.max(watch.cost(), WATCH_COST_MIN)",
