@@ -58,6 +58,11 @@ const TURN_JOINS = 10_000;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
+ * Admitting a waiting presence subscription costs at least as much as reading this many members. Otherwise, all
+ * subscriptions that wait for one channel would start in the same turn, once that channel has a watcher.
+ */
+const WATCH_COST_MIN = 10;
+/**
  * The shortest time between two rounds of `missed` frames, in ms. A node that was cut off reconnects to all its
  * peers at once, and each frame makes a client reload the state of all its channels.
  */
@@ -373,11 +378,12 @@ export class Channels {
   /**
    * Resolves when a client may subscribe to the `join` and `leave` events of channel `name`, usually at once. For a
    * channel's first watcher, this node must read all members. Such reads are spread over turns of the event loop,
-   * in which the clients take turns. A request that is no longer wanted has no cost.
+   * in which the clients take turns. No members are read for a request that is no longer wanted.
    */
   async paceWatch(sink: ConnectionSink, name: string, isWanted: () => boolean): Promise<void> {
     const cost = (): number => isWanted() ? this.#audiences.presenceOf(name)?.watchCost() ?? 0 : 0;
-    if (cost() > 0) await this.#watchJobs.call(() => ({ result: undefined, cost: cost() }), sink);
+    if (cost() === 0) return;
+    await this.#watchJobs.call(() => ({ result: undefined, cost: Math.max(cost(), WATCH_COST_MIN) }), sink);
   }
 
   /**

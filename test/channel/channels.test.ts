@@ -83,6 +83,27 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
+  test("add() in a channel without presence does not wait until a new node has received all members", async () => {
+    const sim = new SimCluster(7);
+    sim.hub.setFaults({ latencyMs: 10 });
+    const a = await sim.node("a", ROOMS);
+    await sim.clock.runUntil(() => a.cluster.ready);
+    a.connect("alice");
+    for (let index = 0; index < 3_000; index++) {
+      a.connect(`${index}`);
+      await a.cluster.channel("room:1").add(`${index}`, { info: "i".repeat(1_000) });
+    }
+    const b = await sim.node("b", ROOMS);
+    await sim.clock.runUntil(() => a.events.includes("up b"));
+    // By then, the snapshot of the members has filled the control lane.
+    await sim.clock.advance(37);
+    await sim.settle(a.cluster.channel("news").add("alice"));
+    const addedAt = sim.clock.now();
+    await sim.clock.runUntil(() => b.cluster.ready);
+    expect(sim.clock.now() - addedAt).toBeGreaterThan(100);
+    await sim.stop();
+  });
+
   test("publish() on a starting node reports `unknown` if a peer is lost before the node has joined", async () => {
     await using it = await world();
     const { sim, a } = it;
@@ -1573,6 +1594,23 @@ describe("a node that does not answer", () => {
     );
     sim.hub.partition([["a", "b"], ["c"]]);
     expect(await sim.settle(a.cluster.channel("news").publish("x"))).toEqual({ connections: 1, unknown: 1 });
+  });
+
+  test("publish() and broadcast() do not count a node that shuts down as `unknown`", async () => {
+    await using it = await world();
+    const { sim, a, c } = it;
+    c.connect("cat");
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("cat"));
+    sim.hub.setFaults({ latencyMs: 20 });
+    await sim.settle(c.cluster.shutdown());
+    // Node a has not learned of the shutdown yet.
+    expect(a.events).not.toContain("down c left");
+    const nobody = { connections: 0, unknown: 0 };
+    expect(await sim.settle(Promise.all([room.publish("x"), a.cluster.broadcast("x")]))).toEqual([
+      nobody,
+      nobody,
+    ]);
   });
 
   test("publish() does not wait for a node once that node is suspected to be down", async () => {

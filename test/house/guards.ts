@@ -598,11 +598,28 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client blocks a node by asking for the presence events of many large channels",
     file: "src/channel/channels.ts",
-    guard: "if (cost() > 0) await",
-    instead: "if (false) await",
+    guard: "if (cost() === 0) return;",
+    instead: "return;",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "if a client watches many large channels at once, a node reads their members over several turns",
+  },
+  {
+    harm: "the snapshot of the members holds back new subscriptions and routes",
+    file: "src/replica/sender.ts",
+    guard: "if (this.#session.pendingBytes(CONTROL) >= SNAPSHOT_PENDING_BYTES_MAX) return false;",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "add() in a channel without presence does not wait until a new node has received all members",
+  },
+  {
+    harm: "clients block a node with many presence subscriptions that wait for the same channel",
+    file: "src/channel/channels.ts",
+    guard: "Math.max(cost(), WATCH_COST_MIN)",
+    instead: "cost()",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a node admits waiting presence subscriptions over several turns, even once it has read the members",
   },
   {
     harm: "a client blocks a node by asking for the presence events of many large channels, and then closing",
