@@ -37,6 +37,8 @@ export class MemberLists {
   readonly #feeds: Feeds;
   /** For each channel, the query in flight for its member list, and the next query if one is queued. */
   readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
+  /** For each channel, the wait that clients share before their query: see `#listingInTurn()`. */
+  readonly #turns = new Map<string, Promise<void>>();
   #waitingMembers = 0;
 
   constructor(
@@ -105,7 +107,11 @@ export class MemberLists {
    * client would make its own query and keep its own list in memory.
    */
   async #listingInTurn(name: string): Promise<Member[]> {
-    await this.#encodings.spend(0, name);
+    // Separate waits would end in different turns while other channels are busy.
+    const turn = this.#turns.get(name) ??
+      this.#encodings.spend(0, name).finally(() => this.#turns.delete(name));
+    this.#turns.set(name, turn);
+    await turn;
     return await this.#sharedListing(name);
   }
 

@@ -608,6 +608,23 @@ describe("members", () => {
     expect(await sim.settle(a.cluster.user("bob").connections())).toHaveLength(1);
   });
 
+  test("clients share one query for a channel's members, even while the lists of another channel use up each turn", async () => {
+    const clock = new SimClock();
+    const long = ["x".repeat(1_000_000)];
+    const audiences = { presenceOf: (name: string) => name === "busy" ? { members: () => long } : undefined };
+    // Each query builds a list, which stays in memory until its clients are answered.
+    let count = 0;
+    const queries = { list: () => (count++, Promise.resolve([])) };
+    const context = { clock, joined: () => Promise.resolve(undefined) };
+    const lists = new MemberLists(context, audiences as never, queries as never, { flush: () => 0 } as never);
+    const ask = (name: string) =>
+      Array.from({ length: 10 }, () => lists.forClient(name, {} as never, () => {}));
+    const texts = Promise.all([...ask("busy"), ...ask("room")]);
+    await clock.advance(100);
+    expect((await texts).slice(10)).toEqual(Array(10).fill("[]"));
+    expect(count).toBeLessThan(3);
+  });
+
   test("a members() call succeeds even if the query that it waited for was refused", async () => {
     const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
     const queries = { list: () => answers.shift()?.() };

@@ -693,11 +693,20 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "the members of a large channel block a node and fill its memory by asking for the member list",
     file: "src/channel/member_lists.ts",
-    guard: "await this.#encodings.spend(0, name);",
+    guard: "await turn;",
     instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "clients that ask for the members of a channel without presence in one turn share a few queries",
+  },
+  {
+    harm: "the members of two large channels fill a node's memory by asking for the member lists",
+    file: "src/channel/member_lists.ts",
+    guard: "this.#turns.set(name, turn);",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "clients share one query for a channel's members, even while the lists of another channel use up each turn",
   },
   {
     harm: "clients block a node by repeatedly starting and ending the only watch of a large channel",
