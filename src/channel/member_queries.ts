@@ -23,6 +23,11 @@ const TURN_CHARACTERS = 2_000_000;
  * members and ask again, and the queue could grow without limit.
  */
 const QUERY_WAIT_MS_MAX = 2_000;
+/**
+ * A query that has waited this long for a slot is refused instead of sent, in ms. Otherwise, the queue would grow
+ * without limit while the application asks faster than a node answers.
+ */
+const SLOT_WAIT_MS_MAX = 10_000;
 
 export interface PageQuery {
   readonly audience: string;
@@ -78,11 +83,19 @@ export class MemberQueries {
       }
       return page.next;
     };
+    const inSlot = <Result>(slots: Slots, nodeId: string, read: () => Promise<Result>): Promise<Result> => {
+      const deadline = this.#clock.now() + SLOT_WAIT_MS_MAX;
+      return slots.run(nodeId, () => {
+        // Does not throw, because the newer queries in the queue would then fail, too.
+        if (this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
+        return read();
+      });
+    };
     const readPages = async (nodeId: string): Promise<void> => {
-      let after = await this.#firstPages.run(nodeId, () => readPage(nodeId, 0));
+      let after = await inSlot(this.#firstPages, nodeId, () => readPage(nodeId, 0));
       if (after === null) return;
       // Keeps the slot until the last page, so that few incomplete lists are in memory.
-      await this.#laterPages.run(nodeId, async () => {
+      await inSlot(this.#laterPages, nodeId, async () => {
         while (after !== null) after = await readPage(nodeId, after);
       });
     };
@@ -101,8 +114,7 @@ export class MemberQueries {
     const deadline = this.#clock.now() + QUERY_WAIT_MS_MAX;
     return this.#answers.call(() => {
       if (this.#clock.now() <= deadline) return this.#page(query);
-      const why = `too many queries are waiting on node ${shown(this.#nodeId)}`;
-      throw new FlotillaError("backpressure", `cannot list the members: ${why}; try again later`);
+      throw overloaded(this.#nodeId);
     });
   }
 
@@ -120,4 +132,9 @@ export class MemberQueries {
     }
     return { result: { members, next: null }, cost };
   }
+}
+
+function overloaded(nodeId: string): FlotillaError {
+  const why = `too many queries are waiting for node ${shown(nodeId)}`;
+  return new FlotillaError("backpressure", `cannot list the members: ${why}; try again later`);
 }

@@ -625,6 +625,23 @@ describe("members", () => {
     expect(count).toBeLessThan(3);
   });
 
+  test("if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob", Infinity, { userId: "bob" });
+    await sim.clock.advance(100);
+    sim.hub.setFaults({ latencyMs: 1_100 });
+    const ask = () => codeOf(a.cluster.user("bob").connections());
+    // In ten seconds, five round trips begin, each with 128 queries.
+    const burst = Promise.all(Array.from({ length: 700 }, ask));
+    await sim.clock.advance(9_000);
+    expect(await sim.settle(ask())).toBe("resolved");
+    expect(await sim.settle(burst)).toEqual([
+      ...Array(640).fill("resolved"),
+      ...Array(60).fill("backpressure"),
+    ]);
+  });
+
   test("a members() call succeeds even if the query that it waited for was refused", async () => {
     const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
     const queries = { list: () => answers.shift()?.() };

@@ -648,6 +648,15 @@ const PROTECTIONS: readonly Guard[] = [
       "concurrent members() calls for many large channels all return the complete list over a fast link",
   },
   {
+    harm: "queries for members fill a node's memory if they arrive faster than a peer answers",
+    file: "src/channel/member_queries.ts",
+    guard: "const SLOT_WAIT_MS_MAX = 10_000;",
+    instead: "const SLOT_WAIT_MS_MAX = Infinity;",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused",
+  },
+  {
     harm: "clients overload further nodes by repeating a members() call that one node refuses",
     file: "src/channel/member_queries.ts",
     guard: "if (refusals.length > 0) return null;",
