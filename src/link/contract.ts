@@ -30,8 +30,8 @@ export interface Session {
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**
-   * True if the peer has stopped before all frames on its messages lane had arrived, or while it did not have
-   * this session. This node may then have missed messages.
+   * True if the peer has stopped before all frames on its control and messages lanes had arrived, or while it did
+   * not have this session. This node may then have missed messages or answers.
    */
   readonly isCutShort: boolean;
   /** Length of the longest frame that both nodes accept, in bytes. */

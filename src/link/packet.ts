@@ -87,7 +87,7 @@ export interface PacketPlan {
   readonly ping: boolean;
   /**
    * If set, tells the peer that this node is stopping. The value is the number of fragments that this node has
-   * queued on the messages lane, so that the peer can tell whether it has received all of them.
+   * queued on the control and messages lanes, so that the peer can tell whether it has received all of them.
    */
   readonly end: number | undefined;
   readonly datagrams: readonly Datagram[];

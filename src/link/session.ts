@@ -137,10 +137,10 @@ export class LinkSession implements Session {
       },
       fragment: (fragment) => {
         this.#eliciting = true;
-        (this.#receivers[fragment.lane] as LaneReceiver).accept(fragment);
+        this.#receiver(fragment.lane).accept(fragment);
       },
       end: (fragments) => {
-        this.isCutShort = (this.#receivers[MESSAGES] as LaneReceiver).next < fragments;
+        this.isCutShort = this.#receiver(CONTROL).next + this.#receiver(MESSAGES).next < fragments;
         if (this.#live) link.end("left");
       },
     };
@@ -309,7 +309,7 @@ export class LinkSession implements Session {
     const frame = new Uint8Array(4);
     setUint32(frame, 0, bytes);
     for (const lane of [MESSAGES, STREAMS]) {
-      const receiver = this.#receivers[lane] as LaneReceiver;
+      const receiver = this.#receiver(lane);
       receiver.windowBytes = Math.max(receiver.windowBytes, bytes);
     }
     this.send(CONTROL, LINK_PORT, frame);
@@ -325,7 +325,7 @@ export class LinkSession implements Session {
     // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
     // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
-    const end = this.#sender(MESSAGES).fragments;
+    const end = this.#sender(CONTROL).fragments + this.#sender(MESSAGES).fragments;
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
       space.transmit({ ack: undefined, ping: false, end, datagrams: [], fragments: [] });
     }
@@ -344,6 +344,10 @@ export class LinkSession implements Session {
 
   #sender(lane: Lane): LaneSender {
     return this.#senders[lane] as LaneSender;
+  }
+
+  #receiver(lane: Lane): LaneReceiver {
+    return this.#receivers[lane] as LaneReceiver;
   }
 
   #deliver(lane: Lane, port: number, frame: Bytes): void {

@@ -313,8 +313,9 @@ export class Publisher implements LinkService {
     if (reason !== "left" && reason !== "restarted") this.#losses++;
     this.#suspects.delete(session);
     if (this.#peers.get(session.nodeId)?.session === session) this.#peers.delete(session.nodeId);
-    // A node closes all its clients before it leaves. So the publications in flight had no recipients there.
-    if (reason === "left") this.#answers.answered(session, 0, NOBODY, Infinity);
+    // A node closes all its clients before it leaves. So the publications that it has not answered had no
+    // recipients there.
+    if (reason === "left" && !session.isCutShort) this.#answers.answered(session, 0, NOBODY, Infinity);
     else this.#answers.end(session);
   }
 

@@ -1647,6 +1647,22 @@ describe("a node that does not answer", () => {
     ]);
   });
 
+  test("publish() counts a node as `unknown` if its answer is lost, and it shuts down before sending it again", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
+    const bob = b.connect("bob", Infinity, { userId: "bob" });
+    await sim.clock.advance(100);
+    sim.hub.block("b", "a");
+    const published = a.cluster.user("bob").publish("hi");
+    await sim.clock.advance(3);
+    sim.hub.heal();
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    expect([await sim.settle(published), bob.received]).toEqual([{ connections: 0, unknown: 1 }, ["hi"]]);
+    expect(a.events).toContain("down b left");
+    await sim.stop();
+  });
+
   test("publish() does not wait for a node once that node is suspected to be down", async () => {
     await using it = await world();
     const { sim, a, c } = it;
