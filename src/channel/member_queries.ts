@@ -9,11 +9,14 @@ import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import type { Member } from "./contract.ts";
 
 /**
- * The size of a page, and how many such pages one node may request from another at once. The asking node does not
- * know the length of a list. So the first page is small, which lets many short lists travel at the same time.
+ * The asking node does not know the length of a list yet. So the first page is small, which lets many short lists
+ * travel at the same time.
  */
-const FIRST_PAGES = { characters: 8_000, inFlightMax: 128 };
-const LATER_PAGES = { characters: 250_000, inFlightMax: 4 };
+const FIRST_PAGE: Cursor = { after: 0, characters: 8_000 };
+/** A later page is as long as the whole list is estimated to be, up to this limit. */
+const PAGE_CHARACTERS_MAX = 250_000;
+/** The total size of the first pages that one node may request from another at once. Later pages get as much again. */
+const IN_FLIGHT_CHARACTERS = 1_024_000;
 /** The length of a member's JSON text, apart from its ids and its `info`. */
 const MEMBER_CHARACTERS = 100;
 /** How many characters of pages the node prepares before it yields to the event loop. */
@@ -24,21 +27,27 @@ const TURN_CHARACTERS = 2_000_000;
  */
 const QUERY_WAIT_MS_MAX = 2_000;
 /**
- * A query that has waited this long for a slot is refused instead of sent, in ms. Otherwise, the queue would grow
+ * A query that has waited this long for its slots is refused instead of sent, in ms. Otherwise, the queue would grow
  * without limit while the application asks faster than a node answers.
  */
 const SLOT_WAIT_MS_MAX = 10_000;
 
-export interface PageQuery {
-  readonly audience: string;
-  /** The cursor. Each node numbers its subscriptions from 1, and the page starts after this number. */
+/** The start and the size of a page. */
+interface Cursor {
+  /** Each node numbers its subscriptions from 1, and the page starts after this number. */
   readonly after: number;
+  /** The page ends once it has about this length. */
+  readonly characters: number;
+}
+
+export interface PageQuery extends Cursor {
+  readonly audience: string;
 }
 
 interface Page {
   readonly members: readonly Member[];
-  /** The value of `after` for the next page. Null on the last page. */
-  readonly next: number | null;
+  /** Null on the last page. */
+  readonly next: Cursor | null;
 }
 
 /** Asks the nodes for their connections in an audience, page by page, and answers such queries. */
@@ -50,8 +59,8 @@ export class MemberQueries {
   readonly #requests: ChannelRequests;
   readonly #answers: PacedJobs;
   // Without these limits, the replies to a burst of queries would overflow a peer's send queue, or time out in it.
-  readonly #firstPages = new Slots(FIRST_PAGES.inFlightMax);
-  readonly #laterPages = new Slots(LATER_PAGES.inFlightMax);
+  readonly #firstPages = new Slots(IN_FLIGHT_CHARACTERS);
+  readonly #laterPages = new Slots(IN_FLIGHT_CHARACTERS);
 
   constructor(
     { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
@@ -71,9 +80,9 @@ export class MemberQueries {
     await this.#joined();
     const members = new Map<string, Member>();
     const refusals: unknown[] = [];
-    const readPage = async (nodeId: string, after: number): Promise<number | null> => {
+    const readPage = async (nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       if (refusals.length > 0) return null;
-      const page = await this.#requests.call(nodeId, "members", { audience, after }) as Page;
+      const page = await this.#requests.call(nodeId, "members", { audience, ...cursor }) as Page;
       for (const member of page.members) {
         const other = members.get(member.connectionId);
         // While a client moves to another node, both nodes may list its connection. The newer entry wins.
@@ -83,21 +92,20 @@ export class MemberQueries {
       }
       return page.next;
     };
-    const inSlot = <Result>(slots: Slots, nodeId: string, read: () => Promise<Result>): Promise<Result> => {
+    const readInTurn = (slots: Slots, nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       const deadline = this.#clock.now() + SLOT_WAIT_MS_MAX;
-      return slots.run(nodeId, () => {
+      return slots.run(nodeId, cursor.characters, async () => {
         // Does not throw, because the newer queries in the queue would then fail, too.
         if (this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
-        return read();
+        let next = await readPage(nodeId, cursor);
+        // Keeps the slots while they suffice, so that few long lists are incomplete in memory.
+        while (next !== null && next.characters <= cursor.characters) next = await readPage(nodeId, next);
+        return next;
       });
     };
     const readPages = async (nodeId: string): Promise<void> => {
-      let after = await inSlot(this.#firstPages, nodeId, () => readPage(nodeId, 0));
-      if (after === null) return;
-      // Keeps the slot until the last page, so that few incomplete lists are in memory.
-      await inSlot(this.#laterPages, nodeId, async () => {
-        while (after !== null) after = await readPage(nodeId, after);
-      });
+      let next = await readInTurn(this.#firstPages, nodeId, FIRST_PAGE);
+      while (next !== null) next = await readInTurn(this.#laterPages, nodeId, next);
     };
     // After a refusal, waits for the pages in flight. Otherwise, each retry would add a query on the other nodes.
     const ask = (nodeId: string): Promise<void> =>
@@ -119,13 +127,16 @@ export class MemberQueries {
   }
 
   /** Returns one page of the members that are connected to this node. Its cost is its approximate length. */
-  #page({ audience, after }: PageQuery): { result: Page; cost: number } {
-    const { characters } = after === 0 ? FIRST_PAGES : LATER_PAGES;
+  #page({ audience, after, characters }: PageQuery): { result: Page; cost: number } {
     const members: Member[] = [];
     let [last, cost] = [0, 0];
     for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
       if (number <= after) continue;
-      if (cost >= characters) return { result: { members, next: last }, cost };
+      if (cost >= characters) {
+        const listCharacters = Math.ceil(cost / members.length * this.#audiences.countOf(audience));
+        const next = { after: last, characters: Math.min(listCharacters, PAGE_CHARACTERS_MAX) };
+        return { result: { members, next }, cost };
+      }
       members.push({ connectionId, userId, info: JSON.parse(info), nodeId: this.#nodeId, joinedAt });
       cost += MEMBER_CHARACTERS + connectionId.length + (userId?.length ?? 0) + info.length;
       last = number;

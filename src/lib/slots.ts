@@ -1,41 +1,50 @@
 import { Deque } from "./deque.ts";
 
 interface Tasks {
-  running: number;
-  readonly waiting: Deque<PromiseWithResolvers<void>>;
+  /** The number of slots that the running tasks take. */
+  taken: number;
+  readonly waiting: Deque<PromiseWithResolvers<void> & { readonly slots: number }>;
 }
 
 /**
- * A semaphore for each key. At most `runningMax` tasks with the same key run at once, and the rest wait in order.
+ * A semaphore for each key. The running tasks of one key take at most `slotsMax` slots, and the rest wait in order.
  * If a task fails, the waiting tasks of its key fail with the same error. Otherwise, a long queue for an
  * unresponsive peer would take many timeouts to drain.
  */
 export class Slots {
-  readonly #runningMax: number;
+  readonly #slotsMax: number;
   readonly #tasks = new Map<string, Tasks>();
 
-  constructor(runningMax: number) {
-    this.#runningMax = runningMax;
+  constructor(slotsMax: number) {
+    this.#slotsMax = slotsMax;
   }
 
-  async run<Result>(key: string, task: () => Promise<Result>): Promise<Result> {
-    const tasks = this.#tasks.get(key) ?? { running: 0, waiting: new Deque() };
+  /** Runs `task` when it can take `slots` slots. `slots` must be a whole number from 1 to `slotsMax`. */
+  async run<Result>(key: string, slots: number, task: () => Promise<Result>): Promise<Result> {
+    const tasks = this.#tasks.get(key) ?? { taken: 0, waiting: new Deque() };
     this.#tasks.set(key, tasks);
-    if (tasks.running < this.#runningMax) tasks.running++;
-    else {
-      const slot = Promise.withResolvers<void>();
-      tasks.waiting.pushBack(slot);
-      await slot.promise;
-    }
+    const turn = { ...Promise.withResolvers<void>(), slots };
+    tasks.waiting.pushBack(turn);
+    this.#admit(tasks);
+    await turn.promise;
     try {
       return await task();
     } catch (thrown) {
       while (tasks.waiting.size > 0) tasks.waiting.popFront()?.reject(thrown);
       throw thrown;
     } finally {
-      const next = tasks.waiting.popFront();
-      if (next !== undefined) next.resolve();
-      else if (--tasks.running === 0) this.#tasks.delete(key);
+      tasks.taken -= slots;
+      this.#admit(tasks);
+      if (tasks.taken === 0) this.#tasks.delete(key);
+    }
+  }
+
+  #admit(tasks: Tasks): void {
+    for (let next = tasks.waiting.front(); next !== undefined; next = tasks.waiting.front()) {
+      if (tasks.taken + next.slots > this.#slotsMax) return;
+      tasks.taken += next.slots;
+      tasks.waiting.popFront();
+      next.resolve();
     }
   }
 }

@@ -595,6 +595,23 @@ describe("members", () => {
     },
   );
 
+  test("concurrent members() calls for many medium-sized channels share their round trips", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const names = Array.from({ length: 10 }, (_, index) => `client-${index}`);
+    for (const name of names) b.connect(name);
+    const rooms = Array.from({ length: 60 }, (_, index) => `news-${index}`);
+    const info = "x".repeat(1_000);
+    await sim.settle(
+      Promise.all(rooms.flatMap((room) => names.map((name) => b.cluster.channel(room).add(name, { info })))),
+    );
+    sim.hub.setFaults({ latencyMs: 50 });
+    const startedAt = sim.clock.now();
+    const lists = await sim.settle(Promise.all(rooms.map((room) => a.cluster.channel(room).members())));
+    expect(lists.flat().length).toBe(600);
+    expect(sim.clock.now() - startedAt).toBeLessThan(500);
+  });
+
   test("if a node does not answer, the queries that wait for their turn skip it after one timeout", async () => {
     await using it = await world({ peerTimeoutMs: 60_000 });
     const { sim, a, b } = it;
@@ -1218,9 +1235,16 @@ describe("members", () => {
       (_, at) => ({ connectionId: `${at}`, info, number: at + 1 }),
     );
     const context = { links: { nodeId: "a" }, clock: view, joined: () => Promise.resolve(undefined) };
-    const queries = new MemberQueries(context, { of: () => members } as never, {} as never);
+    const queries = new MemberQueries(
+      context,
+      { of: () => members, countOf: () => 1_000 } as never,
+      {} as never,
+    );
     const ask = () =>
-      Promise.all(Array.from({ length: 10 }, () => codeOf(queries.answer({ audience: "room", after: 1 }))));
+      Promise.all(
+        Array.from({ length: 10 }, () =>
+          codeOf(queries.answer({ audience: "room", after: 1, characters: 250_000 }))),
+      );
     view.pause(); // The next turn begins late.
     const late = ask();
     await clock.advance(2_001);
@@ -1241,7 +1265,7 @@ describe("members", () => {
       pages++;
       await sleep(clock, 10);
       waiting--;
-      return { members: [], next: after < 9 ? after + 1 : null };
+      return { members: [], next: after < 9 ? { after: after + 1, characters: 10_000 } : null };
     };
     const audiences = { nodesOf: () => ["overloaded", "healthy"] };
     const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };

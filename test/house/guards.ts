@@ -641,8 +641,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that asks for the members of many large channels makes the lists of other clients fail",
     file: "src/channel/member_queries.ts",
-    guard: "new Slots(LATER_PAGES.inFlightMax)",
-    instead: "new Slots(Infinity)",
+    guard: "#laterPages = new Slots(IN_FLIGHT_CHARACTERS)",
+    instead: "#laterPages = new Slots(Infinity)",
     testFile: "test/channel/channels.test.ts",
     testName:
       "concurrent members() calls for many large channels all return the complete list over a fast link",
