@@ -155,8 +155,10 @@ export interface User {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**
    * Resolves with the connections of the user. Leaves out nodes that do not answer in time. Rejects with
-   * `backpressure` if one of the user's nodes is too overloaded to answer. A connection
-   * that was just closed stays in the list until its closing handshake has ended.
+   * `backpressure` if one of the user's nodes is too overloaded to answer. A connection that was just closed stays in
+   * the list until its closing handshake has ended.
+   *
+   * Up to 128 queries to one node are in flight. Further calls wait, and reject with `backpressure` after 10 seconds.
    */
   connections(): Promise<Member[]>;
   /**
