@@ -92,7 +92,7 @@ export type IdentityCopy =
     readonly original: Identity;
   };
 
-/** Throws if a getter of `original` throws. Does not validate the properties. */
+/** Throws if a getter of `original` throws, or if the options of a channel are invalid. Validates nothing else. */
 export function copyIdentity(original: Identity): IdentityCopy {
   const { connectionId, userId, channels, tags, expiresAt } = original;
   return {
@@ -106,7 +106,8 @@ export function copyIdentity(original: Identity): IdentityCopy {
 }
 
 function copyChannel([name, options]: [string, MemberOptions]): [string, MemberOptions] {
-  return [name, isRecord(options) ? { info: options.info } : options];
+  const text = infoOf(options);
+  return [name, text === undefined ? {} : { info: JSON.parse(text) }];
 }
 
 /** The connectionId of a new client, or the code and reason with which its socket is closed. */
@@ -161,7 +162,7 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
   try {
     return checked(identity, wished, serving);
   } catch (thrown) {
-    // A getter of the identity has thrown.
+    // `copyIdentity()` or a getter of the identity has thrown.
     return failed(thrown, serving);
   }
 }
@@ -223,10 +224,7 @@ function problemOf({ userId, channels = {} }: IdentityCopy): string | undefined 
     return `channels must be an object such as { "room:42": {} }, not ${shown(channels)}`;
   }
   try {
-    for (const [name, options] of Object.entries(channels)) {
-      checkChannelName(name);
-      infoOf(options);
-    }
+    for (const name of Object.keys(channels)) checkChannelName(name);
   } catch (thrown) {
     return reasonOf(thrown);
   }

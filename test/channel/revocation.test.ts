@@ -307,6 +307,16 @@ test("a client keeps the info that authenticate returned, even if its getter thr
   expect(await sim.settle(a.cluster.channel("news").members())).toMatchObject([{ info: "Eve" }]);
 });
 
+test("a client keeps the info that authenticate returned, even if that object changes before the socket opens", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const info = { name: "Eve" };
+  const open = await handshake(a, { channels: { news: { info } } });
+  info.name = "Ann";
+  open();
+  expect(await sim.settle(a.cluster.channel("news").members())).toMatchObject([{ info: { name: "Eve" } }]);
+});
+
 test("a client keeps the userId and channels that authenticate returned, even if they change before its socket opens", async () => {
   await using it = await world();
   const { sim, a } = it;
