@@ -190,6 +190,11 @@ export class LocalServers<Message> {
     });
   }
 
+  /** Resolves when the messages that have reached this node so far are handled. */
+  caughtUp(): Promise<void> {
+    return this.#backlog.run((function* () {})());
+  }
+
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
   #track(delivery: Promise<unknown>): void {
     this.#deliveries.add(delivery);

@@ -465,6 +465,22 @@ describe("events for other servers", () => {
     expect(heard.sort()).toEqual([["b", 1, Buffer.from([2])], ["c", 1, Buffer.from([2])]]);
   });
 
+  test("a busy server handles the earlier events of another server before that server's answer", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b")];
+    // Each event uses up the budget of a turn, as a broadcast to many clients does.
+    (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
+    const parts = Array.from({ length: 20 }, (_, number) => number);
+    b.io.on("sync", (callback: () => void) => {
+      for (const part of parts) b.io.serverSideEmit("part", part);
+      callback();
+    });
+    const heard: unknown[] = [];
+    a.io.on("part", (part: number) => void heard.push(part));
+    await a.io.serverSideEmitWithAck("sync");
+    expect(heard).toEqual(parts);
+  });
+
   test("changing an object after passing it to an acknowledgement callback does not change the reply", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
