@@ -370,6 +370,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
       waits.add(answer);
       const acknowledge = (value: unknown): void => {
+        // Otherwise, the answer could overtake the events that the listener has emitted.
+        this.#servers.flush();
         try {
           // Encodes at once, because the listener may change the value after this call.
           answer({ isMissing: false, value: encodeValue(value) });

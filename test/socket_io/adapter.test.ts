@@ -481,6 +481,32 @@ describe("events for other servers", () => {
     expect(heard).toEqual(parts);
   });
 
+  test("a server that delays its events because of many pending calls sends these events before an answer", async () => {
+    let isFrozen = false;
+    const clock: Clock = {
+      ...systemClock,
+      timer: (ms, fire) => systemClock.timer(ms, isFrozen ? () => {} : fire),
+    };
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
+    // These calls stay pending, as they do while a third node is silent.
+    const { requestNodes } = b.cluster;
+    Object.assign(b.cluster, { requestNodes: () => new Promise(() => {}) });
+    for (let count = 0; count < 1_000; count++) void b.io.sockets.adapter.serverCount();
+    Object.assign(b.cluster, { requestNodes });
+    b.io.on("sync", (callback: () => void) => {
+      // The timer that would send this event never fires.
+      isFrozen = true;
+      b.io.serverSideEmit("part", 1);
+      isFrozen = false;
+      callback();
+    });
+    const heard: unknown[] = [];
+    a.io.on("part", (part: number) => void heard.push(part));
+    await a.io.serverSideEmitWithAck("sync");
+    expect(heard).toEqual([1]);
+  });
+
   test("changing an object after passing it to an acknowledgement callback does not change the reply", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
