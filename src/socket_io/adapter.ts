@@ -232,7 +232,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     }
     const acknowledge = last as (error: Error | null, values: unknown[]) => void;
     const message = { type: "emitWithAck", args: packet.slice(0, -1) } as const;
-    void this.#ask<ServerAnswer>(message, ANSWER_MS + ARRIVAL_MS).then(({ answers, silent }) => {
+    void this.#ask<ServerAnswer>(message, ANSWER_MS + ARRIVAL_MS).then(async ({ answers, silent }) => {
+      // A listener may emit events before it answers. On a busy node, these events still wait for their turn.
+      await this.#servers.caughtUp();
       const values = answers.flatMap((answer) => answer.isMissing ? [] : [decodeValue(answer.value)]);
       const missing = answers.length - values.length + silent;
       const error = new FlotillaError("timeout", `timeout reached: missing ${missing} responses`);
@@ -368,6 +370,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
       waits.add(answer);
       const acknowledge = (value: unknown): void => {
+        // Otherwise, the answer could overtake the events that the listener has emitted.
+        this.#servers.flush();
         try {
           // Encodes at once, because the listener may change the value after this call.
           answer({ isMissing: false, value: encodeValue(value) });

@@ -130,7 +130,7 @@ export class LocalServers<Message> {
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
     // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
     cluster.serving.beforeStop(() => {
-      this.#flush();
+      this.flush();
       return Promise.all(this.#deliveries);
     });
   }
@@ -166,10 +166,10 @@ export class LocalServers<Message> {
     const encoded = encodeValue(message);
     // A very long message gets its own batch, so that no other message is lost if a node refuses the batch as
     // too large.
-    if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
+    if (encoded.byteLength > BATCH_BYTES_MAX) this.flush();
     this.#batch.push([sender, namespace, encoded, this.#lastId]);
     this.#batchBytes += namespace.length + encoded.byteLength;
-    if (this.#batchBytes > BATCH_BYTES_MAX) this.#flush();
+    if (this.#batchBytes > BATCH_BYTES_MAX) this.flush();
     else if (this.#batch.length === 1) this.#flushLater();
   }
 
@@ -181,7 +181,7 @@ export class LocalServers<Message> {
     timeoutMs: number,
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
-    this.#flush();
+    this.flush();
     const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
     this.#track(delivery);
     return delivery.then((replies) => {
@@ -190,19 +190,8 @@ export class LocalServers<Message> {
     });
   }
 
-  /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
-  #track(delivery: Promise<unknown>): void {
-    this.#deliveries.add(delivery);
-    void delivery.then(() => this.#deliveries.delete(delivery));
-  }
-
-  #flushLater(): void {
-    const delayMs = Math.floor(this.#requestsInFlight / BUSY_REQUESTS);
-    if (delayMs === 0) queueMicrotask(() => this.#flush());
-    else this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
-  }
-
-  #flush(): void {
+  /** Sends the messages that `tell()` has collected, without waiting for more. */
+  flush(): void {
     const batch = this.#batch;
     this.#batch = [];
     this.#batchBytes = 0;
@@ -213,6 +202,23 @@ export class LocalServers<Message> {
       this.#logFailures("other Socket.IO servers may have missed events", others);
     });
     this.#track(delivery);
+  }
+
+  /** Resolves when the messages that have reached this node so far are handled. */
+  caughtUp(): Promise<void> {
+    return this.#backlog.run((function* () {})());
+  }
+
+  /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
+  #track(delivery: Promise<unknown>): void {
+    this.#deliveries.add(delivery);
+    void delivery.then(() => this.#deliveries.delete(delivery));
+  }
+
+  #flushLater(): void {
+    const delayMs = Math.floor(this.#requestsInFlight / BUSY_REQUESTS);
+    if (delayMs === 0) queueMicrotask(() => this.flush());
+    else this.#cluster.serving.clock.timer(delayMs, () => this.flush());
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {

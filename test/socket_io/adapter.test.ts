@@ -465,6 +465,48 @@ describe("events for other servers", () => {
     expect(heard.sort()).toEqual([["b", 1, Buffer.from([2])], ["c", 1, Buffer.from([2])]]);
   });
 
+  test("a busy server handles the earlier events of another server before that server's answer", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b")];
+    // Each event uses up the budget of a turn, as a broadcast to many clients does.
+    (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
+    const parts = Array.from({ length: 20 }, (_, number) => number);
+    b.io.on("sync", (callback: () => void) => {
+      for (const part of parts) b.io.serverSideEmit("part", part);
+      callback();
+    });
+    const heard: unknown[] = [];
+    a.io.on("part", (part: number) => void heard.push(part));
+    await a.io.serverSideEmitWithAck("sync");
+    expect(heard).toEqual(parts);
+  });
+
+  test("a server that delays its events because of many pending calls sends these events before an answer", async () => {
+    let isFrozen = false;
+    const clock: Clock = {
+      ...systemClock,
+      timer: (ms, fire) => systemClock.timer(ms, isFrozen ? () => {} : fire),
+    };
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
+    // These calls stay pending, as they do while a third node is silent.
+    const { requestNodes } = b.cluster;
+    Object.assign(b.cluster, { requestNodes: () => new Promise(() => {}) });
+    for (let count = 0; count < 1_000; count++) void b.io.sockets.adapter.serverCount();
+    Object.assign(b.cluster, { requestNodes });
+    b.io.on("sync", (callback: () => void) => {
+      // The timer that would send this event never fires.
+      isFrozen = true;
+      b.io.serverSideEmit("part", 1);
+      isFrozen = false;
+      callback();
+    });
+    const heard: unknown[] = [];
+    a.io.on("part", (part: number) => void heard.push(part));
+    await a.io.serverSideEmitWithAck("sync");
+    expect(heard).toEqual([1]);
+  });
+
   test("changing an object after passing it to an acknowledgement callback does not change the reply", async () => {
     await using servers = await three();
     const [a, b, c] = servers.all;
