@@ -11,8 +11,8 @@ import type { MemberQueries } from "./member_queries.ts";
 /** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
 /**
- * How many members the node copies for the application before it yields to the event loop. If a
- * `leave` listener calls `members()`, the death of a node causes thousands of calls at once.
+ * How many members the node copies for the application before it yields to the event loop. If a `leave` listener
+ * calls `members()`, the death of a node causes thousands of calls at once.
  */
 const TURN_MEMBERS = 10_000;
 /**
@@ -102,9 +102,9 @@ export class MemberLists {
   }
 
   /**
-   * Queries a channel's members once its queued lists have been encoded. The clients that ask in
-   * the meantime share the query. A query that needs no other node ends at once, so without this wait, each
-   * client would make its own query and keep its own list in memory.
+   * Queries a channel's members once its queued lists have been encoded. The clients that ask in the meantime
+   * share the query. A query that needs no other node ends at once, so without this wait, each client would make
+   * its own query and keep its own list in memory.
    */
   async #listingInTurn(name: string): Promise<Member[]> {
     // Separate waits would end in different turns while other channels are busy.
@@ -116,9 +116,9 @@ export class MemberLists {
   }
 
   /**
-   * Queries the nodes for a channel's members. Only one query per channel runs at a time: otherwise, every
-   * client that asks would keep its own list in memory. A query that is already in
-   * flight may miss recent changes, so new callers wait and share the next query.
+   * Queries the nodes for a channel's members. Only one query per channel runs at a time, so that the callers
+   * share one list in memory. A query that is already in flight may miss recent changes, so new callers wait and
+   * share the next query.
    */
   #sharedListing(name: string): Promise<Member[]> {
     const listing = this.#listings.get(name);

@@ -15,15 +15,15 @@ import type { Member } from "./contract.ts";
 const FIRST_PAGE: Cursor = { after: 0, characters: 8_000 };
 /** A later page is as long as the whole list is estimated to be, up to this limit. */
 const PAGE_CHARACTERS_MAX = 250_000;
-/** The total size of the first pages that one node may request from another at once. Later pages get as much again. */
+/** The total size of the pages in flight from one node. First pages and later pages each have this limit. */
 const IN_FLIGHT_CHARACTERS = 1_024_000;
 /** The length of a member's JSON text, apart from its ids and its `info`. */
 const MEMBER_CHARACTERS = 100;
 /** How many characters of pages the node prepares before it yields to the event loop. */
 const TURN_CHARACTERS = 2_000_000;
 /**
- * A query that has waited this long is refused, in ms. If it timed out instead, the caller would omit this node's
- * members and ask again, and the queue could grow without limit.
+ * A query that has waited this long for its answer is refused, in ms. If it timed out instead, the caller would omit
+ * this node's members and ask again, and the queue could grow without limit.
  */
 const QUERY_WAIT_MS_MAX = 2_000;
 /**
