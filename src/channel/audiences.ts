@@ -7,7 +7,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
-import type { Links, LinkService } from "../link/contract.ts";
+import { type Links, type LinkService, MESSAGES } from "../link/contract.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
 import {
@@ -112,7 +112,7 @@ export class Audiences {
           const owner = this.#memberReplication.receiverOf(session)?.owner;
           if (owner !== undefined) this.#presence.nodeLost(owner, silentMs);
         }
-        if (reason !== "left" || session.isCutShort) partitions.lost(session);
+        if (reason !== "left" || session.cutLanes.includes(MESSAGES)) partitions.lost(session);
         this.#memberReplication.down(session);
       },
     });

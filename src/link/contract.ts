@@ -30,10 +30,10 @@ export interface Session {
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**
-   * True if the peer has stopped before all frames on its control and messages lanes had arrived, or while it did
-   * not have this session. This node may then have missed messages or answers.
+   * The lanes on which frames were still missing when the peer stopped. Includes all lanes if the peer did not have
+   * this session at that time.
    */
-  readonly isCutShort: boolean;
+  readonly cutLanes: readonly Lane[];
   /** Length of the longest frame that both nodes accept, in bytes. */
   readonly frameBytesMax: number;
   /**

@@ -7,7 +7,7 @@
  */
 import { type Bytes, getUint32, getUint48, setUint32, setUint48 } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import type { Lane } from "./contract.ts";
+import { type Lane, LANES } from "./contract.ts";
 import type { NumberRange } from "./ranges.ts";
 
 /** The version of the protocol between nodes. Nodes with different versions refuse each other. */
@@ -51,7 +51,7 @@ const FRAGMENT_LAST = 0x08;
 const ACK_RANGES_MAX = 64;
 const DATAGRAM_HEADER_BYTES = 6;
 export const PING_BYTES = 1;
-const END_BYTES = 7;
+const END_BYTES = 1 + 6 * LANES.length;
 
 /** A piece of a frame. Lost fragments are retransmitted. */
 export interface Fragment {
@@ -86,10 +86,10 @@ export interface PacketPlan {
   readonly ack: readonly NumberRange[] | undefined;
   readonly ping: boolean;
   /**
-   * If set, tells the peer that this node is stopping. The value is the number of fragments that this node has
-   * queued on the control and messages lanes, so that the peer can tell whether it has received all of them.
+   * If set, tells the peer that this node is stopping. Has the number of fragments that this node has
+   * queued on each lane, so that the peer can tell whether it has received all of them.
    */
-  readonly end: number | undefined;
+  readonly end: readonly number[] | undefined;
   readonly datagrams: readonly Datagram[];
   readonly fragments: readonly Fragment[];
 }
@@ -100,7 +100,7 @@ export interface ItemHandler {
   ping(): void;
   datagram(port: number, payload: Bytes): void;
   fragment(fragment: Fragment): void;
-  end(fragments: number): void;
+  end(fragments: readonly number[]): void;
 }
 
 export function ackBytes(ranges: readonly NumberRange[] | undefined): number {
@@ -167,7 +167,7 @@ export function encodePacket(
   if (plan.ping) out[at++] = ITEM_PING;
   if (plan.end !== undefined) {
     out[at] = ITEM_END;
-    setUint48(out, at + 1, plan.end);
+    for (const lane of LANES) setUint48(out, at + 1 + 6 * lane, plan.end[lane] as number);
     at += END_BYTES;
   }
   for (const { port, payload } of plan.datagrams) {
@@ -251,7 +251,7 @@ export function decodeItems(packet: Bytes, at: number, handler: ItemHandler): vo
       at += length;
     } else if (kind === ITEM_END) {
       need(END_BYTES);
-      handler.end(getUint48(packet, at + 1));
+      handler.end(LANES.map((lane) => getUint48(packet, at + 1 + 6 * lane)));
       at += END_BYTES;
     } else {
       throw malformed(`item kind ${kind} does not exist`, at);

@@ -5,7 +5,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import type { Path } from "../transport.ts";
 import type { Agreement } from "./agreement.ts";
 import { type ClusterKeys, IV_BYTES } from "./cluster_keys.ts";
-import type { DownReason, PeerInfo, PeerStatus } from "./contract.ts";
+import { type DownReason, LANES, type PeerInfo, type PeerStatus } from "./contract.ts";
 import { encodeCore, type Refuse, sealHandshake, type Signed } from "./handshake_wire.ts";
 import { type HandshakeLink, Initiator } from "./initiator.ts";
 import type { LocalNode } from "./local_node.ts";
@@ -181,7 +181,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
       case "goodbye":
         this.#stoppedIncarnation = message.incarnation;
         if (this.#session?.incarnation === message.incarnation) {
-          this.#session.isCutShort = true;
+          this.#session.cutLanes = LANES;
           // A goodbye means that the peer has no session. If it has sent frames, it has lost the session.
           this.end(this.#session.received.some((next) => next > 0) ? "session-unknown" : "left");
         }

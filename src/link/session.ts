@@ -73,7 +73,7 @@ export class LinkSession implements Session {
   readonly nodeId: string;
   readonly incarnation: string;
   readonly frameBytesMax: number;
-  isCutShort = false;
+  cutLanes: readonly Lane[] = [];
   readonly #node: SessionNode;
   readonly #link: SessionLink;
   readonly #senders: readonly LaneSender[];
@@ -140,7 +140,7 @@ export class LinkSession implements Session {
         this.#receiver(fragment.lane).accept(fragment);
       },
       end: (fragments) => {
-        this.isCutShort = this.#receiver(CONTROL).next + this.#receiver(MESSAGES).next < fragments;
+        this.cutLanes = LANES.filter((lane) => this.#receiver(lane).next < (fragments[lane] as number));
         if (this.#live) link.end("left");
       },
     };
@@ -325,7 +325,7 @@ export class LinkSession implements Session {
     // On a lossless path, the flush ignores the limit for bytes in flight. On such a path, the limit's only
     // purpose is to keep latency low for later data, and an ending session has no later data.
     this.#flush(this.#node.lossless);
-    const end = this.#sender(CONTROL).fragments + this.#sender(MESSAGES).fragments;
+    const end = this.#senders.map(({ fragments }) => fragments);
     for (let copies = this.#node.lossless ? 1 : END_COPIES_LOSSY; copies > 0; copies--) {
       space.transmit({ ack: undefined, ping: false, end, datagrams: [], fragments: [] });
     }

@@ -315,7 +315,8 @@ export class Publisher implements LinkService {
     if (this.#peers.get(session.nodeId)?.session === session) this.#peers.delete(session.nodeId);
     // A node closes all its clients before it leaves. So the publications that it has not answered had no
     // recipients there.
-    if (reason === "left" && !session.isCutShort) this.#answers.answered(session, 0, NOBODY, Infinity);
+    const hasAllAnswers = reason === "left" && !session.cutLanes.includes(CONTROL);
+    if (hasAllAnswers) this.#answers.answered(session, 0, NOBODY, Infinity);
     else this.#answers.end(session);
   }
 

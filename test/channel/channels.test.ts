@@ -1882,6 +1882,22 @@ describe("a node that does not answer", () => {
     await sim.stop();
   });
 
+  test("SDK clients are not warned after a restart if only frames of the control lane were lost", async () => {
+    const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
+    const [publisher, receiver] = [await sim.node("a"), await sim.node("b")];
+    const alice = await subscribeAlice(sim, receiver);
+    await sim.clock.runUntil(() => publisher.cluster.ready);
+    sim.hub.block("a", "b");
+    publisher.connect("bob");
+    await sim.clock.advance(3);
+    sim.hub.heal();
+    await sim.settle(publisher.cluster.shutdown({ force: true }));
+    await restartPublisher(sim);
+    expect(receiver.events).toEqual(["up a", "down a left", "up a"]);
+    expect(alice.received).toEqual([]);
+    await sim.stop();
+  });
+
   test("SDK clients are not warned after the orderly restart of a node that lost a session while it was joining", async () => {
     const sim = new SimCluster(1, { faults: { latencyMs: 2 } });
     const receiver = await sim.node("b", { pingIntervalMs: 100, peerTimeoutMs: 500 });

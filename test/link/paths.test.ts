@@ -297,7 +297,7 @@ describe("an outsider with a path to a node", () => {
       const plan = {
         ack: undefined,
         ping: true,
-        end: number % 7 === 0 ? 0 : undefined,
+        end: number % 7 === 0 ? [0, 0, 0] : undefined,
         datagrams: [],
         fragments: [fragment],
       };

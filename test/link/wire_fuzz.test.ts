@@ -58,7 +58,9 @@ const ranges: fc.Arbitrary<NumberRange[]> = fc
 const plans: fc.Arbitrary<PacketPlan> = fc.record({
   ack: fc.option(ranges, { nil: undefined }),
   ping: fc.boolean(),
-  end: fc.option(fc.integer({ min: 0, max: 2 ** 48 - 1 }), { nil: undefined }),
+  end: fc.option(fc.array(fc.integer({ min: 0, max: 2 ** 48 - 1 }), { minLength: 3, maxLength: 3 }), {
+    nil: undefined,
+  }),
   datagrams: fc.array(fc.record({ port: fc.nat(255), payload: bytes(40) }), { maxLength: 3 }),
   fragments: fc.array(fragments, { maxLength: 4 }),
 });
@@ -68,7 +70,7 @@ function decode(packet: Bytes): PacketPlan {
   const plan = {
     ack: undefined as readonly NumberRange[] | undefined,
     ping: false,
-    end: undefined as number | undefined,
+    end: undefined as readonly number[] | undefined,
     datagrams: [] as { port: number; payload: Bytes }[],
     fragments: [] as Fragment[],
   };

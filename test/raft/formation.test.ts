@@ -278,7 +278,7 @@ test("if several nodes announced the same raftId, PeerTable returns the node tha
     nodeId,
     incarnation: "0000000000000001",
     live: true,
-    isCutShort: false,
+    cutLanes: [],
     frameBytesMax: Infinity,
     send: () => "sent",
     datagram: () => true,

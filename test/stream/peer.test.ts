@@ -45,7 +45,7 @@ class FakeSession implements Session {
   readonly incarnation = "0000000000000001";
   readonly frameBytesMax: number = Infinity;
   live = true;
-  readonly isCutShort = false;
+  readonly cutLanes = [];
   /** How many more frames the STREAMS lane accepts before it is full. */
   room = Infinity;
   /** The maximum frame size. The lane refuses larger frames as if it were full. */
