@@ -287,7 +287,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "emit":
         return this.#events._onServerSideEmit([...message.args]);
       case "emitWithAck":
-        return this.#acknowledged(message.args);
+        // Without this wait, the answer could overtake the events that the listener has emitted.
+        return this.#acknowledged(message.args).finally(() => this.#servers.batchSent());
       case "broadcastWithAck":
         return this.#askClients(message, nodeId);
       case "fetch":
@@ -370,8 +371,6 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
       waits.add(answer);
       const acknowledge = (value: unknown): void => {
-        // Otherwise, the answer could overtake the events that the listener has emitted.
-        this.#servers.flush();
         try {
           // Encodes at once, because the listener may change the value after this call.
           answer({ isMissing: false, value: encodeValue(value) });

@@ -121,6 +121,7 @@ export class LocalServers<Message> {
   #lastId = 0;
   #batch: Envelope[] = [];
   #batchBytes = 0;
+  #batchSent: PromiseWithResolvers<void> | undefined;
   #requestsInFlight = 0;
 
   constructor(cluster: AdapterCluster) {
@@ -130,7 +131,7 @@ export class LocalServers<Message> {
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
     // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
     cluster.serving.beforeStop(() => {
-      this.flush();
+      this.#flush();
       return Promise.all(this.#deliveries);
     });
   }
@@ -166,10 +167,10 @@ export class LocalServers<Message> {
     const encoded = encodeValue(message);
     // A very long message gets its own batch, so that no other message is lost if a node refuses the batch as
     // too large.
-    if (encoded.byteLength > BATCH_BYTES_MAX) this.flush();
+    if (encoded.byteLength > BATCH_BYTES_MAX) this.#flush();
     this.#batch.push([sender, namespace, encoded, this.#lastId]);
     this.#batchBytes += namespace.length + encoded.byteLength;
-    if (this.#batchBytes > BATCH_BYTES_MAX) this.flush();
+    if (this.#batchBytes > BATCH_BYTES_MAX) this.#flush();
     else if (this.#batch.length === 1) this.#flushLater();
   }
 
@@ -181,7 +182,7 @@ export class LocalServers<Message> {
     timeoutMs: number,
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
-    this.flush();
+    this.#flush();
     const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
     this.#track(delivery);
     return delivery.then((replies) => {
@@ -190,18 +191,12 @@ export class LocalServers<Message> {
     });
   }
 
-  /** Sends the messages that `tell()` has collected, without waiting for more. */
-  flush(): void {
-    const batch = this.#batch;
-    this.#batch = [];
-    this.#batchBytes = 0;
-    if (batch.length === 0) return;
-    const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
-      // A node whose handler failed has logged the error, and may have handled all events.
-      const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
-      this.#logFailures("other Socket.IO servers may have missed events", others);
-    });
-    this.#track(delivery);
+  /**
+   * Resolves when the messages that `tell()` has collected are sent. Does not send them early, because a request for
+   * each call could exceed the node's request limit.
+   */
+  async batchSent(): Promise<void> {
+    if (this.#batch.length > 0) await (this.#batchSent ??= Promise.withResolvers()).promise;
   }
 
   /** Resolves when the messages that have reached this node so far are handled. */
@@ -217,8 +212,23 @@ export class LocalServers<Message> {
 
   #flushLater(): void {
     const delayMs = Math.floor(this.#requestsInFlight / BUSY_REQUESTS);
-    if (delayMs === 0) queueMicrotask(() => this.flush());
-    else this.#cluster.serving.clock.timer(delayMs, () => this.flush());
+    if (delayMs === 0) queueMicrotask(() => this.#flush());
+    else this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
+  }
+
+  #flush(): void {
+    const batch = this.#batch;
+    this.#batch = [];
+    this.#batchBytes = 0;
+    if (batch.length === 0) return;
+    const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
+      // A node whose handler failed has logged the error, and may have handled all events.
+      const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
+      this.#logFailures("other Socket.IO servers may have missed events", others);
+    });
+    this.#track(delivery);
+    this.#batchSent?.resolve();
+    this.#batchSent = undefined;
   }
 
   #logFailures(warning: string, replies: readonly Reply[]): void {

@@ -482,10 +482,10 @@ describe("events for other servers", () => {
   });
 
   test("a server that delays its events because of many pending calls sends these events before an answer", async () => {
-    let isFrozen = false;
+    let isSlow = false;
     const clock: Clock = {
       ...systemClock,
-      timer: (ms, fire) => systemClock.timer(ms, isFrozen ? () => {} : fire),
+      timer: (ms, fire) => systemClock.timer(isSlow ? ms + 30 : ms, fire),
     };
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
@@ -495,16 +495,33 @@ describe("events for other servers", () => {
     for (let count = 0; count < 1_000; count++) void b.io.sockets.adapter.serverCount();
     Object.assign(b.cluster, { requestNodes });
     b.io.on("sync", (callback: () => void) => {
-      // The timer that would send this event never fires.
-      isFrozen = true;
+      // The timer that would send this event fires late.
+      isSlow = true;
       b.io.serverSideEmit("part", 1);
-      isFrozen = false;
+      isSlow = false;
       callback();
     });
     const heard: unknown[] = [];
     a.io.on("part", (part: number) => void heard.push(part));
     await a.io.serverSideEmitWithAck("sync");
     expect(heard).toEqual([1]);
+  });
+
+  test("the events that a server emits before a burst of answers share their requests", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b")];
+    let requests = 0;
+    const requestNodes = b.cluster.requestNodes.bind(b.cluster);
+    b.cluster.requestNodes = (...args) => {
+      requests++;
+      return requestNodes(...args);
+    };
+    b.io.on("sync", (callback: () => void) => {
+      b.io.serverSideEmit("part");
+      callback();
+    });
+    await Promise.all(Array.from({ length: 100 }, () => a.io.serverSideEmitWithAck("sync")));
+    expect(requests).toBeLessThan(50);
   });
 
   test("changing an object after passing it to an acknowledgement callback does not change the reply", async () => {
