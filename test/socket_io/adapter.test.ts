@@ -512,10 +512,11 @@ describe("events for other servers", () => {
     const [a, b] = [await servers.start("a"), await servers.start("b")];
     let requests = 0;
     const requestNodes = b.cluster.requestNodes.bind(b.cluster);
-    b.cluster.requestNodes = (...args) => {
+    const counted: typeof requestNodes = (...args) => {
       requests++;
       return requestNodes(...args);
     };
+    Object.assign(b.cluster, { requestNodes: counted });
     b.io.on("sync", (callback: () => void) => {
       b.io.serverSideEmit("part");
       callback();

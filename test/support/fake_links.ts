@@ -23,7 +23,7 @@ export class FakeSession implements Session {
   frameBytesMax: number = Infinity;
   readonly nodeId: string;
   live = true;
-  readonly cutLanes = [];
+  readonly cutLanes: readonly Lane[] = [];
   other: FakeSession | undefined;
   /** How many frames this node has sent on each lane. */
   readonly sentFrames: Record<Lane, number> = [0, 0, 0];
