@@ -468,6 +468,8 @@ describe("events for other servers", () => {
   test("a busy server handles the earlier events of another server before that server's answer", async () => {
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b")];
+    // A joining node holds back its events, but not its answers.
+    await until("node b has joined", () => b.cluster.ready);
     // Each event uses up the budget of a turn, as a broadcast to many clients does.
     (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
     const parts = Array.from({ length: 20 }, (_, number) => number);
@@ -489,6 +491,7 @@ describe("events for other servers", () => {
     };
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
+    await until("node b has joined", () => b.cluster.ready);
     // These calls stay pending, as they do while a third node is silent.
     const { requestNodes } = b.cluster;
     Object.assign(b.cluster, { requestNodes: () => new Promise(() => {}) });
@@ -510,6 +513,7 @@ describe("events for other servers", () => {
   test("the events that a server emits before a burst of answers share their requests", async () => {
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b")];
+    await until("node b has joined", () => b.cluster.ready);
     let requests = 0;
     const requestNodes = b.cluster.requestNodes.bind(b.cluster);
     const counted: typeof requestNodes = (...args) => {
