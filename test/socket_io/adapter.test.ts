@@ -468,6 +468,8 @@ describe("events for other servers", () => {
   test("a busy server handles the earlier events of another server before that server's answer", async () => {
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b")];
+    // A joining node holds back its events, but not its answers.
+    await until("node b has joined", () => b.cluster.ready);
     // Each event uses up the budget of a turn, as a broadcast to many clients does.
     (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
     const parts = Array.from({ length: 20 }, (_, number) => number);
@@ -482,29 +484,49 @@ describe("events for other servers", () => {
   });
 
   test("a server that delays its events because of many pending calls sends these events before an answer", async () => {
-    let isFrozen = false;
+    let isSlow = false;
     const clock: Clock = {
       ...systemClock,
-      timer: (ms, fire) => systemClock.timer(ms, isFrozen ? () => {} : fire),
+      timer: (ms, fire) => systemClock.timer(isSlow ? ms + 30 : ms, fire),
     };
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
+    await until("node b has joined", () => b.cluster.ready);
     // These calls stay pending, as they do while a third node is silent.
     const { requestNodes } = b.cluster;
     Object.assign(b.cluster, { requestNodes: () => new Promise(() => {}) });
     for (let count = 0; count < 1_000; count++) void b.io.sockets.adapter.serverCount();
     Object.assign(b.cluster, { requestNodes });
     b.io.on("sync", (callback: () => void) => {
-      // The timer that would send this event never fires.
-      isFrozen = true;
+      // The timer that would send this event fires late.
+      isSlow = true;
       b.io.serverSideEmit("part", 1);
-      isFrozen = false;
+      isSlow = false;
       callback();
     });
     const heard: unknown[] = [];
     a.io.on("part", (part: number) => void heard.push(part));
     await a.io.serverSideEmitWithAck("sync");
     expect(heard).toEqual([1]);
+  });
+
+  test("the events that a server emits before a burst of answers share their requests", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b")];
+    await until("node b has joined", () => b.cluster.ready);
+    let requests = 0;
+    const requestNodes = b.cluster.requestNodes.bind(b.cluster);
+    const counted: typeof requestNodes = (...args) => {
+      requests++;
+      return requestNodes(...args);
+    };
+    Object.assign(b.cluster, { requestNodes: counted });
+    b.io.on("sync", (callback: () => void) => {
+      b.io.serverSideEmit("part");
+      callback();
+    });
+    await Promise.all(Array.from({ length: 100 }, () => a.io.serverSideEmitWithAck("sync")));
+    expect(requests).toBeLessThan(50);
   });
 
   test("changing an object after passing it to an acknowledgement callback does not change the reply", async () => {
