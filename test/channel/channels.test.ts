@@ -574,20 +574,25 @@ describe("members", () => {
     expect(lists.map(({ length }) => length)).toEqual([2, 3]);
   });
 
+  /** Adds the same clients of `node` to several channels, each with 1 KB of `info`. Returns the channels' names. */
+  async function fillChannels(
+    node: SimClusterNode,
+    { channels, members }: { channels: number; members: number },
+  ): Promise<string[]> {
+    const ids = Array.from({ length: members }, (_, index) => `client-${index}`);
+    for (const id of ids) node.connect(id);
+    const rooms = Array.from({ length: channels }, (_, index) => `news-${index}`);
+    const info = "x".repeat(1_000);
+    await Promise.all(rooms.flatMap((room) => ids.map((id) => node.cluster.channel(room).add(id, { info }))));
+    return rooms;
+  }
+
   test.each([["fast", Infinity], ["slow", 2_000_000]])(
     "concurrent members() calls for many large channels all return the complete list over a %s link",
     async (_, bytesPerSecond) => {
       await using it = await world();
       const { sim, a, b } = it;
-      const names = Array.from({ length: 100 }, (_, index) => `client-${index}`);
-      for (const name of names) b.connect(name);
-      const rooms = Array.from({ length: 150 }, (_, index) => `news-${index}`);
-      const info = "x".repeat(1_000);
-      await sim.settle(
-        Promise.all(
-          rooms.flatMap((room) => names.map((name) => b.cluster.channel(room).add(name, { info }))),
-        ),
-      );
+      const rooms = await sim.settle(fillChannels(b, { channels: 150, members: 100 }));
       sim.hub.setFaults({ latencyMs: 2, bytesPerSecond }, "b", "a");
       const count = (room: string) =>
         a.cluster.channel(room).members().then(({ length }) => length, ({ code }) => code);
@@ -598,13 +603,7 @@ describe("members", () => {
   test("concurrent members() calls for many medium-sized channels share their round trips", async () => {
     await using it = await world();
     const { sim, a, b } = it;
-    const names = Array.from({ length: 10 }, (_, index) => `client-${index}`);
-    for (const name of names) b.connect(name);
-    const rooms = Array.from({ length: 60 }, (_, index) => `news-${index}`);
-    const info = "x".repeat(1_000);
-    await sim.settle(
-      Promise.all(rooms.flatMap((room) => names.map((name) => b.cluster.channel(room).add(name, { info })))),
-    );
+    const rooms = await sim.settle(fillChannels(b, { channels: 60, members: 10 }));
     sim.hub.setFaults({ latencyMs: 50 });
     const startedAt = sim.clock.now();
     const lists = await sim.settle(Promise.all(rooms.map((room) => a.cluster.channel(room).members())));
