@@ -378,7 +378,7 @@ export class Channels {
   /**
    * Resolves when a client may subscribe to the `join` and `leave` events of channel `name`, usually at once. For a
    * channel's first watcher, this node must read all members. Such reads are spread over turns of the event loop,
-   * in which the clients take turns. No members are read for a request that is no longer wanted.
+   * round-robin between clients. No members are read for a request that is no longer wanted.
    */
   async paceWatch(sink: ConnectionSink, name: string, isWanted: () => boolean): Promise<void> {
     const cost = (): number => isWanted() ? this.#audiences.presenceOf(name)?.watchCost() ?? 0 : 0;

@@ -32,7 +32,7 @@ const QUERY_WAIT_MS_MAX = 2_000;
  */
 const SLOT_WAIT_MS_MAX = 10_000;
 
-/** The start and the size of a page. */
+/** Says where a page of members begins, and how long the page may be. */
 interface Cursor {
   /** Each node numbers its subscriptions from 1, and the page starts after this number. */
   readonly after: number;

@@ -86,8 +86,8 @@ export interface PacketPlan {
   readonly ack: readonly NumberRange[] | undefined;
   readonly ping: boolean;
   /**
-   * If set, tells the peer that this node is stopping. Has the number of fragments that this node has
-   * queued on each lane, so that the peer can tell whether it has received all of them.
+   * If set, tells the peer that this node is stopping. For each lane, the list holds the number of fragments that
+   * this node has queued, so that the peer can tell whether it has received all of them.
    */
   readonly end: readonly number[] | undefined;
   readonly datagrams: readonly Datagram[];

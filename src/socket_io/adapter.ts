@@ -110,7 +110,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     this.#acknowledgements = acknowledgements;
   }
 
-  /** Starts to receive the messages of other servers. Idempotent. */
+  /** Starts receiving messages from other servers. Idempotent. */
   open(): void {
     if (!this.#isOpen) this.#id = this.#servers.join(this);
     this.#isOpen = true;

@@ -526,7 +526,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node admits waiting presence subscriptions over several turns, even once it has read the members", async () => {
+  test("queued presence subscriptions start over several turns, even if their channel already has a watcher", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);

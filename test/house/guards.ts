@@ -619,7 +619,7 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "cost()",
     testFile: "test/channel/bad_input.test.ts",
     testName:
-      "a node admits waiting presence subscriptions over several turns, even once it has read the members",
+      "queued presence subscriptions start over several turns, even if their channel already has a watcher",
   },
   {
     harm: "a client blocks a node by asking for the presence events of many large channels, and then closing",

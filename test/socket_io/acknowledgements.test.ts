@@ -16,7 +16,7 @@ async function twoNodes() {
   await sim.whole();
   /** The number of acknowledgements in each request. */
   const batches: number[] = [];
-  /** The next requests fail with these errors. */
+  /** While this list has errors, each request takes the first one and rejects with it. */
   const failures: Error[] = [];
   const { nodeId, serving, onNodeRequest, requestNodes } = b.cluster;
   const requestNode: AdapterCluster["requestNode"] = (to, topic, data, options) => {
