@@ -7,7 +7,7 @@
  * each file gets its own process.
  */
 import { spawn } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -40,7 +40,8 @@ const OUTPUT_CHARS_MAX = 64_000;
 /** How long to wait until the pipes of a killed process have closed. */
 const PIPES_CLOSE_MS = 2_000;
 
-const groups = new Set();
+/** For each running test process, the function that kills it. */
+const running = new Set();
 
 function killGroup(pid) {
   try {
@@ -51,10 +52,19 @@ function killGroup(pid) {
 }
 
 /**
+ * Kills a test process and all processes that it has started. Those of test/support/child.ts have their own
+ * process groups, and each of them has a file in `groupsFolder` that is named after its pid.
+ */
+function killTest(pid, groupsFolder) {
+  killGroup(pid);
+  for (const name of readdirSync(groupsFolder)) killGroup(Number(name));
+}
+
+/**
  * Ends this process on SIGINT, SIGTERM or SIGHUP. Whenever this process ends, kills all tests that still run.
  */
 export function stopOnSignals() {
-  process.on("exit", () => groups.forEach(killGroup));
+  process.on("exit", () => running.forEach((kill) => kill()));
   for (const [signal, code] of [["SIGINT", 130], ["SIGTERM", 143], ["SIGHUP", 129]]) {
     process.on(signal, () => process.exit(code));
   }
@@ -165,6 +175,8 @@ function complaints(output) {
 async function runProcess({ files, runtime }, { full, envFor }) {
   const env = await envFor(files);
   const folder = mkdtempSync(join(tmpdir(), "flotilla-test-"));
+  const groupsFolder = join(folder, "groups");
+  mkdirSync(groupsFolder);
   const limitMs = (isMixed(files[0]) ? MIXED_TIMEOUT_MS : FILE_TIMEOUT_MS)[full ? "full" : "reduced"];
   const startedAt = Date.now();
   const child = spawn(runtimes[runtime].command, commandFor(runtime, files, join(folder, "junit.xml")), {
@@ -177,6 +189,7 @@ async function runProcess({ files, runtime }, { full, envFor }) {
       PATH: `${join(root, "node_modules", ".bin")}:${process.env.PATH ?? ""}`,
       NODE_COMPILE_CACHE: COMPILE_CACHE,
       FLOTILLA_TEST_RESULTS: join(folder, "results.jsonl"),
+      FLOTILLA_TEST_GROUPS: groupsFolder,
       FLOTILLA_TEST_TIMEOUT_MS: String(TEST_TIMEOUT_MS),
       FLOTILLA_FULL: full ? "1" : "0",
       ...env,
@@ -187,14 +200,15 @@ async function runProcess({ files, runtime }, { full, envFor }) {
     stream.setEncoding("utf8");
     stream.on("data", (text) => output = (output + text).slice(-OUTPUT_CHARS_MAX));
   }
-  if (child.pid !== undefined) groups.add(child.pid);
+  const kill = () => killTest(child.pid, groupsFolder);
+  if (child.pid !== undefined) running.add(kill);
   let timedOut = false;
   let timer;
   const killAtLimit = () => {
     const begunAt = readFiles(runtime, folder, startedAt).at(-1)?.startedAt ?? startedAt;
     const leftMs = begunAt + limitMs - Date.now();
     timedOut = leftMs <= 0;
-    if (timedOut) killGroup(child.pid);
+    if (timedOut) kill();
     else timer = setTimeout(killAtLimit, leftMs);
   };
   killAtLimit();
@@ -206,8 +220,8 @@ async function runProcess({ files, runtime }, { full, envFor }) {
   clearTimeout(timer);
   if (child.pid !== undefined) {
     // Kills any processes that the test file left running.
-    killGroup(child.pid);
-    groups.delete(child.pid);
+    kill();
+    running.delete(kill);
     let late;
     await Promise.race([closed, new Promise((resolve) => late = setTimeout(resolve, PIPES_CLOSE_MS))]);
     clearTimeout(late);

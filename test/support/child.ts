@@ -3,12 +3,19 @@
  * For `*.mixed.test.ts` files.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
 import process from "node:process";
 
 /** The maximum number of output characters kept per child. The oldest are dropped first. */
 const OUTPUT_CHARS_MAX = 256_000;
 /** The default timeout of `waitFor()` and `ended()`. */
 const WAIT_MS = 30_000;
+
+/**
+ * Each running child has a file in this folder, named after its pid. If the test runner kills this process, it
+ * reads the folder and kills the children, too.
+ */
+const GROUPS_FOLDER = process.env.FLOTILLA_TEST_GROUPS;
 
 /** For each running child, the function that kills it. */
 const running = new Set<() => void>();
@@ -77,9 +84,12 @@ export function startChild(command: string, args: readonly string[], options: Ch
   };
   // A test that times out cannot kill its child, so the child is also killed when this process exits.
   running.add(killGroup);
+  const groupFile = GROUPS_FOLDER === undefined || pid <= 0 ? undefined : `${GROUPS_FOLDER}/${pid}`;
+  if (groupFile !== undefined) writeFileSync(groupFile, "");
   const finish = (code: number | null, signal: string | null): void => {
     ended ??= { code, signal, output };
     running.delete(killGroup);
+    if (groupFile !== undefined) rmSync(groupFile, { force: true });
     wake();
   };
   child.on("close", finish);
