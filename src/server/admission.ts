@@ -2,7 +2,7 @@
 import { toBase64 } from "../lib/base64.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
-import { describeThrown, reasonOf, shown } from "../lib/errors.ts";
+import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import type { LogFields } from "../lib/logger.ts";
 import { isLoopback } from "../lib/loopback.ts";
@@ -106,8 +106,12 @@ export function copyIdentity(original: Identity): IdentityCopy {
 }
 
 function copyChannel([name, options]: [string, MemberOptions]): [string, MemberOptions] {
-  const text = infoOf(options);
-  return [name, text === undefined ? {} : { info: JSON.parse(text) }];
+  try {
+    const text = infoOf(options);
+    return [name, text === undefined ? {} : { info: JSON.parse(text) }];
+  } catch (cause) {
+    throw new FlotillaError("invalid-option", `channel ${shown(name)}: ${reasonOf(cause)}`, { cause });
+  }
 }
 
 /** The connectionId of a new client, or the code and reason with which its socket is closed. */
@@ -149,7 +153,10 @@ export async function identify(
     return refused("unauthorized", CLOSE.unauthorized, "?id= needs authentication on this server");
   }
   const admission = await withDeadline(serving.clock, () => authenticate(request, remote))
-    .then((identity) => admissionOf(identity, wished, serving), (thrown) => failed(thrown, serving));
+    .then(
+      (identity) => admissionOf(identity, wished, serving),
+      (thrown) => failed("authenticate failed", describeThrown(thrown), serving),
+    );
   if (!admission.admitted || wished === null || admission.ownId) return admission;
   return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
 }
@@ -163,22 +170,21 @@ export function admissionOf(identity: Identity | null, wished: string | null, se
     return checked(identity, wished, serving);
   } catch (thrown) {
     // `copyIdentity()` or a getter of the identity has thrown.
-    return failed(thrown, serving);
+    return failed("its identity is invalid", describeThrown(thrown), serving);
   }
 }
 
-function failed(thrown: unknown, { logger }: Serving): Admission {
-  logger.error("refused a client: authenticate failed", describeThrown(thrown));
+/** Refuses a client because of a mistake in the application, and logs the mistake. */
+function failed(problem: string, fields: LogFields, { logger }: Serving): Admission {
+  logger.error(`refused a client: ${problem}`, fields);
   return refused("handler-failed", CLOSE.internal, "authentication failed");
 }
 
 const IDENTITY_NAMES = ["connectionId", "userId", "channels", "tags", "expiresAt"];
 
 function checked(identity: Identity | null, wished: string | null, serving: Serving): Admission {
-  const invalid = (problem: string, fields: LogFields): Admission => {
-    serving.logger.error(`refused a client: its identity ${problem}`, fields);
-    return refused("handler-failed", CLOSE.internal, "authentication failed");
-  };
+  const invalid = (problem: string, fields: LogFields): Admission =>
+    failed(`its identity ${problem}`, fields, serving);
   if (identity === null) return refused("unauthorized", CLOSE.unauthorized, "unauthorized");
   // An `authenticate` function written in JavaScript may return a boolean instead of an identity. A result of
   // `false` must not admit the client.

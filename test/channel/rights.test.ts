@@ -611,3 +611,13 @@ describe("new credentials", () => {
     expect(await it.members("news")).toEqual([]);
   });
 });
+
+test("the log names the channel if an identity has an invalid info", async () => {
+  await using it = await world(() => true);
+  const logged: unknown[] = [];
+  const logger = { ...silentLogger, error: (...entry: unknown[]) => void logged.push(...entry) };
+  const identity = { channels: { news: {}, "room:1": { info: "x".repeat(2_000) } } };
+  expect(admissionOf(identity, null, { ...it.node.cluster.serving, logger }).admitted).toBe(false);
+  expect(logged[0]).toBe("refused a client: its identity is invalid");
+  expect(JSON.stringify(logged[1])).toMatch(/room:1.*at most 1024 bytes/);
+});

@@ -340,7 +340,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client ends the process with new credentials for which a getter of the identity throws",
     file: "src/server/admission.ts",
-    guard: "return failed(thrown, serving);",
+    guard: 'return failed("its identity is invalid", describeThrown(thrown), serving);',
     instead: "throw thrown;",
     testFile: "test/channel/revocation.test.ts",
     testName: "an identity whose getter throws is refused, in a handshake and in a renewal",
