@@ -213,7 +213,8 @@ export interface Cluster {
    * Stops this node gracefully. First redirects the clients to other nodes in batches (close code 1001), and
    * waits for open streams, client requests and running `onMessage` handlers to finish. Does not wait for
    * `onNodeRequest` handlers, or for pending calls such as `publish()` and `requestNode()`. Idempotent: every
-   * call returns the same report. Rejects with `invalid-option` if an option is invalid.
+   * call returns the same report. If a `drain()` is in progress, the earlier of the two deadlines applies to
+   * both. Rejects with `invalid-option` if an option is invalid.
    */
   shutdown(options?: DrainOptions): Promise<DrainReport>;
   /**
