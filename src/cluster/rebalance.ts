@@ -1,4 +1,3 @@
-import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Directory } from "../directory/directory.ts";
 import { every, type Timer } from "../lib/clock.ts";
 import type { DrainParts } from "./drain.ts";
@@ -41,10 +40,10 @@ export class Rebalance {
   readonly #parts: RebalanceParts;
   readonly #spread = new Spread();
   /**
-   * Yields the remaining candidates for moving, oldest client first. `#move()` stops at the first client that
-   * connected after the rebalancing began.
+   * The handle of the last client that `#move()` has considered. An iterator cannot take its place: on Node and
+   * Deno, an idle iterator of a Map keeps the deleted entries in memory.
    */
-  #clients: Iterator<LocalConnection> = [].values();
+  #consideredHandle = 0;
   /**
    * The handle of this node's newest client when the rebalancing began. Handles increase, so clients with
    * higher handles have connected later.
@@ -55,7 +54,7 @@ export class Rebalance {
   constructor(parts: RebalanceParts) {
     this.#parts = parts;
     parts.statuses.onTarget = () => {
-      this.#clients = parts.directory.localConnections();
+      this.#consideredHandle = 0;
       this.#lastHandle = parts.directory.lastHandle;
     };
   }
@@ -86,20 +85,24 @@ export class Rebalance {
   }
 
   #move(count: number): void {
-    const { redirects, streams } = this.#parts;
+    const { directory, redirects, streams } = this.#parts;
     let target = this.#spread.next();
-    for (let moved = 0, considered = 0; moved < count && considered < STEP_CONSIDERED_MAX; considered++) {
-      const next = this.#clients.next();
-      if (next.done === true || next.value.handle > this.#lastHandle) return void (this.#lastHandle = 0);
-      const { connectionId, details: { endpoint, ownId }, outbox } = next.value;
+    let [moved, considered] = [0, 0];
+    for (const connection of directory.localConnections()) {
+      if (connection.handle <= this.#consideredHandle) continue;
+      if (connection.handle > this.#lastHandle) break;
+      if (moved === count || considered++ === STEP_CONSIDERED_MAX) return;
+      this.#consideredHandle = connection.handle;
+      const { connectionId, details: { endpoint, ownId }, outbox } = connection;
       if (!outbox.open || outbox.openRequests > 0 || streams.isBusy(outbox)) continue;
       // A slow upload could outlast the time that a redirected client gets for its last messages.
       if (outbox.sink.isUploading === true) continue;
       const url = redirects.urlAt(target, endpoint, ownId ? connectionId : null);
       if (!redirects.canSend(outbox.sink, url)) continue;
-      redirects.send(next.value, url);
+      redirects.send(connection, url);
       target = this.#spread.next();
       moved++;
     }
+    this.#lastHandle = 0;
   }
 }

@@ -48,3 +48,9 @@ test("a short message in the buffer of a stalled socket does not keep a large bu
   const kept: Record<string, number> = JSON.parse(line as string);
   expect(Object.entries(kept).filter(([, bytes]) => bytes > 10_000)).toEqual([]);
 }, 30_000);
+
+test("a node with the option `rebalance` frees its closed connections", async () => {
+  await using child = startWithGc("rebalance_memory.ts");
+  const [, kept] = await child.waitFor(/(\d+) connections/);
+  expect(Number(kept)).toBeLessThan(10);
+}, 30_000);
