@@ -191,6 +191,9 @@ export class Publisher implements LinkService {
   stop(): void {
     this.#stopped = true;
     this.#answers.stop();
+    // The oldest waiting publication may have reached some clients. Without an answer, `down()` on its node would
+    // report that it has reached nobody.
+    this.#queue.front()?.resolve(UNCONFIRMED);
   }
 
   #message(data: string | Uint8Array, options: PublishOptions): Delivery {

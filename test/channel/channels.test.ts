@@ -1686,6 +1686,18 @@ describe("a node that does not answer", () => {
     await sim.stop();
   });
 
+  test("publish() counts a node as `unknown` if it shuts down after only some of its clients got the message", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a, b } = it;
+    const clients = ["alice", "bob"].map((name) => b.connect(name, 1_000));
+    await sim.settle(Promise.all(["alice", "bob"].map((name) => b.cluster.channel("news").add(name))));
+    // The copy for alice uses up the memory for clients, so the copy for bob has to wait.
+    const published = a.cluster.channel("news").publish("x".repeat(100_000));
+    await sim.clock.runUntil(() => clients[0]?.bufferedBytes !== 0, 1_000);
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    expect(await sim.settle(published)).toEqual({ connections: 0, unknown: 1 });
+  });
+
   test("publish() does not wait for a node once that node is suspected to be down", async () => {
     await using it = await world();
     const { sim, a, c } = it;
