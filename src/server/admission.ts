@@ -99,15 +99,22 @@ export function copyIdentity(original: Identity): IdentityCopy {
     original,
     connectionId,
     userId,
-    channels: isRecord(channels) ? Object.fromEntries(Object.entries(channels).map(copyChannel)) : channels,
+    channels: isRecord(channels) ? copyChannels(channels) : channels,
     tags,
     expiresAt,
   };
 }
 
-function copyChannel([name, options]: [string, MemberOptions]): [string, MemberOptions] {
-  const text = infoOf(options);
-  return [name, text === undefined ? {} : { info: JSON.parse(text) }];
+function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record<string, MemberOptions> {
+  // Channels with the same `info` share one copy, because 1 KiB of JSON can take 20 KB when it is parsed.
+  const copies = new Map<string | undefined, MemberOptions>();
+  const copyOf = (options: MemberOptions): MemberOptions => {
+    const text = infoOf(options);
+    const copy = copies.get(text) ?? (text === undefined ? {} : { info: JSON.parse(text) });
+    copies.set(text, copy);
+    return copy;
+  };
+  return Object.fromEntries(Object.entries(channels).map(([name, options]) => [name, copyOf(options)]));
 }
 
 /** The connectionId of a new client, or the code and reason with which its socket is closed. */

@@ -258,6 +258,13 @@ test("a client cannot subscribe if the server has neither authorize nor the opti
   expect(await it.members("news")).toEqual([]);
 });
 
+test("the channels of an identity share one copy of the same info", () => {
+  const info = { name: "Eve" };
+  const { channels } = copyIdentity({ channels: { a: { info }, b: { info: 1 }, c: { info }, d: {} } });
+  expect(channels).toEqual({ a: { info }, b: { info: 1 }, c: { info }, d: {} });
+  expect(channels?.["c"]?.info).toBe(channels?.["a"]?.info);
+});
+
 describe("new credentials", () => {
   test.each<[string, () => Promise<boolean>]>([
     ["throws", () => Promise.reject(new Error("the database is down"))],

@@ -346,6 +346,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "an identity whose getter throws is refused, in a handshake and in a renewal",
   },
   {
+    harm: "a client that chooses its info fills the node's memory with one parsed copy for each channel",
+    file: "src/server/admission.ts",
+    guard: "copies.set(text, copy);",
+    instead: "",
+    testFile: "test/channel/rights.test.ts",
+    testName: "the channels of an identity share one copy of the same info",
+  },
+  {
     harm: "strangers block a node with invalid percent-encoding",
     file: "src/server/admission.ts",
     guard: "decoded(request.url) === undefined",
