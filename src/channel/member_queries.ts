@@ -31,6 +31,11 @@ const QUERY_WAIT_MS_MAX = 2_000;
  * without limit while the application asks faster than a node answers.
  */
 const SLOT_WAIT_MS_MAX = 10_000;
+/**
+ * While other unfinished lists hold this many members, a list that needs later pages is refused. Otherwise, a burst of
+ * calls for one user with thousands of connections could collect gigabytes from a fast node, and wait for a slow one.
+ */
+const HELD_MEMBERS_MAX = 2_000_000;
 
 /** Says where a page of members begins, and how long the page may be. */
 interface Cursor {
@@ -61,6 +66,8 @@ export class MemberQueries {
   // Without these limits, the replies to a burst of queries would overflow a peer's send queue, or time out in it.
   readonly #firstPages = new Slots(IN_FLIGHT_CHARACTERS);
   readonly #laterPages = new Slots(IN_FLIGHT_CHARACTERS);
+  /** How many members all unfinished lists have read. */
+  #heldMembers = 0;
 
   constructor(
     { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
@@ -80,9 +87,12 @@ export class MemberQueries {
     await this.#joined();
     const members = new Map<string, Member>();
     const refusals: unknown[] = [];
+    let held = 0;
     const readPage = async (nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       if (refusals.length > 0) return null;
       const page = await this.#requests.call(nodeId, "members", { audience, ...cursor }) as Page;
+      held += page.members.length;
+      this.#heldMembers += page.members.length;
       for (const member of page.members) {
         const other = members.get(member.connectionId);
         // While a client moves to another node, both nodes may list its connection. The newer entry wins.
@@ -95,8 +105,9 @@ export class MemberQueries {
     const readInTurn = (slots: Slots, nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       const deadline = this.#clock.now() + SLOT_WAIT_MS_MAX;
       return slots.run(nodeId, cursor.characters, async () => {
+        const isFull = cursor !== FIRST_PAGE && this.#heldMembers - held >= HELD_MEMBERS_MAX;
         // Does not throw, because the newer queries in the queue would then fail, too.
-        if (this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
+        if (isFull || this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
         let next = await readPage(nodeId, cursor);
         // Keeps the slots while they suffice, so that few long lists are incomplete in memory.
         while (next !== null && next.characters <= cursor.characters) next = await readPage(nodeId, next);
@@ -111,6 +122,7 @@ export class MemberQueries {
     const ask = (nodeId: string): Promise<void> =>
       readPages(nodeId).catch(skipUnreachable).catch((thrown) => void refusals.push(thrown));
     await Promise.all(this.#audiences.nodesOf(audience).map(ask));
+    this.#heldMembers -= held;
     if (refusals.length > 0) throw refusals[0];
     // Rejects if this node has stopped while its own page was waiting.
     await this.#joined();

@@ -658,6 +658,36 @@ describe("members", () => {
     ]);
   });
 
+  test("long lists are refused while other lists with two million members wait for a slow node", async () => {
+    const clock = new SimClock();
+    const members = Array(700_000).fill({ connectionId: "eve", joinedAt: 0 });
+    const call = async (nodeId: string, _: string, { audience, after }: PageQuery): Promise<unknown> => {
+      if (nodeId === "slow") await sleep(clock, 10);
+      if (nodeId === "slow" || audience === "short") return { members: [], next: null };
+      return after === 0 ? { members: [], next: { after: 1, characters: 250_000 } } : { members, next: null };
+    };
+    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const queries = new MemberQueries(
+      context,
+      { nodesOf: () => ["fast", "slow"] } as never,
+      { call } as never,
+    );
+    const codes: Promise<string>[] = [];
+    for (const audience of ["long", "long", "long", "long", "short"]) {
+      codes.push(codeOf(queries.list(audience)));
+      await clock.advance(1);
+    }
+    await clock.advance(20);
+    codes.push(codeOf(queries.list("long")));
+    await clock.advance(20);
+    expect(await Promise.all(codes)).toEqual([
+      ...Array(3).fill("resolved"),
+      "backpressure",
+      "resolved",
+      "resolved",
+    ]);
+  });
+
   test("a members() call succeeds even if the query that it waited for was refused", async () => {
     const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
     const queries = { list: () => answers.shift()?.() };

@@ -665,6 +665,14 @@ const PROTECTIONS: readonly Guard[] = [
       "if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused",
   },
   {
+    harm: "a user with thousands of connections fills a node's memory with unfinished lists of them",
+    file: "src/channel/member_queries.ts",
+    guard: "const HELD_MEMBERS_MAX = 2_000_000;",
+    instead: "const HELD_MEMBERS_MAX = Infinity;",
+    testFile: "test/channel/channels.test.ts",
+    testName: "long lists are refused while other lists with two million members wait for a slow node",
+  },
+  {
     harm: "clients overload further nodes by repeating a members() call that one node refuses",
     file: "src/channel/member_queries.ts",
     guard: "if (refusals.length > 0) return null;",
