@@ -99,18 +99,31 @@ export function copyIdentity(original: Identity): IdentityCopy {
     original,
     connectionId,
     userId,
-    channels: isRecord(channels) ? Object.fromEntries(Object.entries(channels).map(copyChannel)) : channels,
+    channels: isRecord(channels) ? copyChannels(channels) : channels,
     tags,
     expiresAt,
   };
 }
 
-function copyChannel([name, options]: [string, MemberOptions]): [string, MemberOptions] {
+function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record<string, MemberOptions> {
+  // Channels with the same `info` share one copy, because 1 KiB of JSON can take 20 KB when it is parsed.
+  const copies = new Map<string | undefined, MemberOptions>();
+  return Object.fromEntries(
+    Object.entries(channels).map(([name, options]) => {
+      const text = infoIn(name, options);
+      const copy = copies.get(text) ?? (text === undefined ? {} : { info: JSON.parse(text) });
+      copies.set(text, copy);
+      return [name, copy];
+    }),
+  );
+}
+
+/** Like `infoOf()`, but an error names the channel. */
+function infoIn(channel: string, options: MemberOptions): string | undefined {
   try {
-    const text = infoOf(options);
-    return [name, text === undefined ? {} : { info: JSON.parse(text) }];
+    return infoOf(options);
   } catch (cause) {
-    throw new FlotillaError("invalid-option", `channel ${shown(name)}: ${reasonOf(cause)}`, { cause });
+    throw new FlotillaError("invalid-option", `channel ${shown(channel)}: ${reasonOf(cause)}`, { cause });
   }
 }
 

@@ -658,6 +658,36 @@ describe("members", () => {
     ]);
   });
 
+  test("long lists are refused while other lists with two million members wait for a slow node", async () => {
+    const clock = new SimClock();
+    const members = Array(700_000).fill({ connectionId: "eve", joinedAt: 0 });
+    const call = async (nodeId: string, _: string, { audience, after }: PageQuery): Promise<unknown> => {
+      if (nodeId === "slow") await sleep(clock, 10);
+      if (nodeId === "slow" || audience === "short") return { members: [], next: null };
+      return after === 0 ? { members: [], next: { after: 1, characters: 250_000 } } : { members, next: null };
+    };
+    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const queries = new MemberQueries(
+      context,
+      { nodesOf: () => ["fast", "slow"] } as never,
+      { call } as never,
+    );
+    const codes: Promise<string>[] = [];
+    for (const audience of ["long", "long", "long", "long", "short"]) {
+      codes.push(codeOf(queries.list(audience)));
+      await clock.advance(1);
+    }
+    await clock.advance(20);
+    codes.push(codeOf(queries.list("long")));
+    await clock.advance(20);
+    expect(await Promise.all(codes)).toEqual([
+      ...Array(3).fill("resolved"),
+      "backpressure",
+      "resolved",
+      "resolved",
+    ]);
+  });
+
   test("a members() call succeeds even if the query that it waited for was refused", async () => {
     const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
     const queries = { list: () => answers.shift()?.() };
@@ -1684,6 +1714,18 @@ describe("a node that does not answer", () => {
     expect([await sim.settle(published), bob.received]).toEqual([{ connections: 0, unknown: 1 }, ["hi"]]);
     expect(a.events).toContain("down b left");
     await sim.stop();
+  });
+
+  test("publish() counts a node as `unknown` if it shuts down after only some of its clients got the message", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a, b } = it;
+    const clients = ["alice", "bob"].map((name) => b.connect(name, 1_000));
+    await sim.settle(Promise.all(["alice", "bob"].map((name) => b.cluster.channel("news").add(name))));
+    // The copy for alice uses up the memory for clients, so the copy for bob has to wait.
+    const published = a.cluster.channel("news").publish("x".repeat(100_000));
+    await sim.clock.runUntil(() => clients[0]?.bufferedBytes !== 0, 1_000);
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    expect(await sim.settle(published)).toEqual({ connections: 0, unknown: 1 });
   });
 
   test("publish() does not wait for a node once that node is suspected to be down", async () => {

@@ -346,6 +346,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "an identity whose getter throws is refused, in a handshake and in a renewal",
   },
   {
+    harm: "a client that chooses its info fills the node's memory with one parsed copy for each channel",
+    file: "src/server/admission.ts",
+    guard: "copies.set(text, copy);",
+    instead: "",
+    testFile: "test/channel/rights.test.ts",
+    testName: "the channels of an identity share one copy of the same info",
+  },
+  {
     harm: "strangers block a node with invalid percent-encoding",
     file: "src/server/admission.ts",
     guard: "decoded(request.url) === undefined",
@@ -655,6 +663,14 @@ const PROTECTIONS: readonly Guard[] = [
     testFile: "test/channel/channels.test.ts",
     testName:
       "if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused",
+  },
+  {
+    harm: "a user with thousands of connections fills a node's memory with unfinished lists of them",
+    file: "src/channel/member_queries.ts",
+    guard: "const HELD_MEMBERS_MAX = 2_000_000;",
+    instead: "const HELD_MEMBERS_MAX = Infinity;",
+    testFile: "test/channel/channels.test.ts",
+    testName: "long lists are refused while other lists with two million members wait for a slow node",
   },
   {
     harm: "clients overload further nodes by repeating a members() call that one node refuses",
