@@ -256,6 +256,11 @@ export interface ClientChannel {
    *
    * Until `unsubscribe()` or the event `removed`, further calls return the same promise. So after a reconnect, they
    * resolve even if the client has not subscribed again yet. To wait for that, use the event `subscribed`.
+   *
+   * The server checks the subscription again after each reconnect, and when you add the first `join` or `leave`
+   * listener. If `authorize` then throws or times out, or if the node is overloaded, the client does not emit
+   * `removed`. It retries, with pauses that grow from about 3 seconds to about a minute. It misses publications
+   * until a retry succeeds, and then emits `subscribed`.
    */
   subscribe(): Promise<void>;
   /** Ends the subscription. */
@@ -305,7 +310,8 @@ export interface ClientChannel {
   on(event: "subscribed", listener: (event: { readonly recovered: boolean }) => void): Unsubscribe;
   /**
    * Called when the server ends or refuses the subscription, including after a reconnect. The client does not
-   * subscribe again until `subscribe()` is called.
+   * subscribe again until `subscribe()` is called. Not called for the failures that the client retries: see
+   * `subscribe()`.
    */
   on(event: "removed", listener: (error: FlotillaError) => void): Unsubscribe;
 }

@@ -186,6 +186,28 @@ test("adding a `join` listener to a subscribed channel does not emit `subscribed
   client.close();
 });
 
+test("if `authorize` fails after a `join` listener was added, the client retries and emits `subscribed` again", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ clock });
+  await clock.advance(1);
+  const [socket] = node.sockets;
+  const room = client.channel("news");
+  const subscribed = room.subscribe();
+  await accept(() => socket);
+  await subscribed;
+  const events: string[] = [];
+  room.on("subscribed", () => void events.push("subscribed"));
+  room.on("removed", ({ code }) => void events.push(code));
+  room.on("join", () => {});
+  socket?.say(encodeReply(2, new FlotillaError("handler-failed", "no database")));
+  await clock.runUntil(() => subscriptions(socket).length === 3);
+  await accept(() => socket, 3);
+  await clock.advance(1);
+  client.close();
+  expect(events).toEqual(["subscribed"]);
+});
+
 test("a client unsubscribes if one of two concurrent subscribe requests for a channel fails", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
