@@ -275,6 +275,7 @@ export interface ClientChannel {
    * SDK repeats because it was lost with the old connection. To prevent this, await each call.
    *
    * A publication that was rejected with `node-lost` or `timeout` may still arrive, even after newer ones.
+   * The same is true if `unknown` was not 0 in its result, and the client has since moved to another node.
    */
   publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published>;
   /**
