@@ -19,13 +19,16 @@ export interface StaleConnection {
 /** Finds local connections whose socket was closed or replaced without the cluster being notified. */
 export class ConnectionHealth {
   readonly #directory: Pick<Directory, "localConnections">;
-  #pass: Iterator<LocalConnection>;
+  /**
+   * The handle of the last connection that the current pass has checked. An iterator cannot take its place: on Node
+   * and Deno, an idle iterator of a Map keeps the deleted entries in memory.
+   */
+  #checkedHandle = 0;
   /** The outboxes whose sockets were already closing at an earlier health check. */
   readonly #closing = new WeakSet<Outbox>();
 
   constructor(directory: Pick<Directory, "localConnections">) {
     this.#directory = directory;
-    this.#pass = directory.localConnections();
   }
 
   /**
@@ -36,22 +39,22 @@ export class ConnectionHealth {
    */
   *stale(provider: ConnectionProvider | undefined): IterableIterator<StaleConnection> {
     const errors: unknown[] = [];
-    for (let count = 0; count < CHECKED_PER_CALL; count++) {
-      const next = this.#pass.next();
-      if (next.done === true) {
-        this.#pass = this.#directory.localConnections();
-        break;
-      }
-      const { connectionId, outbox, provided } = next.value;
+    let count = 0;
+    for (const connection of this.#directory.localConnections()) {
+      const { connectionId, handle, outbox, provided } = connection;
+      if (handle <= this.#checkedHandle) continue;
+      if (++count > CHECKED_PER_CALL) break;
+      this.#checkedHandle = handle;
       let { sink }: { sink: ConnectionSink | undefined } = outbox;
       try {
         if (provided) sink = provider?.get(connectionId);
       } catch (thrown) {
         errors.push(thrown);
       }
-      if (sink !== outbox.sink) yield { connection: next.value, sink };
-      else if (this.#hasEnded(outbox)) yield { connection: next.value, sink: undefined };
+      if (sink !== outbox.sink) yield { connection, sink };
+      else if (this.#hasEnded(outbox)) yield { connection, sink: undefined };
     }
+    if (count <= CHECKED_PER_CALL) this.#checkedHandle = 0;
     if (errors.length > 0) throw errors[0];
   }
 

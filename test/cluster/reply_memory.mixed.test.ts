@@ -49,8 +49,12 @@ test("a short message in the buffer of a stalled socket does not keep a large bu
   expect(Object.entries(kept).filter(([, bytes]) => bytes > 10_000)).toEqual([]);
 }, 30_000);
 
-test("a node with the option `rebalance` frees its closed connections", async () => {
-  await using child = startWithGc("rebalance_memory.ts");
-  const [, kept] = await child.waitFor(/(\d+) connections/);
-  expect(Number(kept)).toBeLessThan(10);
-}, 30_000);
+test(
+  "a node frees its closed connections, even with `rebalance` and a long `healthCheckIntervalMs`",
+  async () => {
+    await using child = startWithGc("connection_memory.ts");
+    const [, kept] = await child.waitFor(/(\d+) connections/);
+    expect(Number(kept)).toBeLessThan(10);
+  },
+  30_000,
+);
