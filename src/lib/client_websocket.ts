@@ -32,6 +32,8 @@ export interface ClientWebSocketOptions {
    * including Deno's built-in one, ignore it.
    */
   readonly tls?: Certificate | undefined;
+  /** Cancels the attempt while there is no WebSocket yet. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface ClientWebSocket {
@@ -50,6 +52,7 @@ interface WsModule {
       headers: Readonly<Record<string, string>>;
       perMessageDeflate: boolean;
       generateMask?: (mask: Uint8Array) => void;
+      socket?: object;
     },
   ) => StandardWebSocket;
 }
@@ -98,11 +101,17 @@ export async function openClientWebSocket(
   const ws = await (loading ??= loadWs());
   if (ws !== undefined) {
     const masking = zeroMask ? { generateMask: (mask: Uint8Array) => void mask.fill(0) } : {};
+    // Deno (2.9.5) never frees a TLS socket whose TCP connection did not open, and a node keeps dialling the
+    // addresses of dead peers. So TLS starts only on an open connection.
+    const tcp = deno !== undefined && url.startsWith("wss:")
+      ? { socket: await (await import("./tls_node.ts")).connectTcp(new URL(url), options.signal) }
+      : {};
     const webSocket = new ws.WebSocket(url, protocols, {
       headers,
       perMessageDeflate: false,
       ...masking,
       ...tls,
+      ...tcp,
     });
     return take({ webSocket, holdsSmallWrites: false });
   }

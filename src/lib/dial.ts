@@ -60,19 +60,19 @@ export const dial: Dialer = (url, handlers, options) => {
   let holdsSmallWrites = false;
   let reason = "";
   let settled = false;
-  const lookup = new AbortController();
+  const preparing = new AbortController();
 
   const settle = (): boolean => {
     if (settled) return false;
     settled = true;
     deadline.cancel();
-    lookup.abort();
+    preparing.abort();
     ws?.removeEventListener("open", onOpen);
     ws?.removeEventListener("close", onClose);
     return true;
   };
   const fail = (why: string): void => {
-    if (settle()) handlers.failed(why);
+    if (settle()) handlers.failed(why || "the connection was refused or broke off");
   };
   const onOpen = (): void => {
     if (ws === undefined || !settle()) return;
@@ -93,7 +93,7 @@ export const dial: Dialer = (url, handlers, options) => {
   const onError = ({ message }: SocketEvent): void => {
     if (typeof message === "string") reason ||= message;
   };
-  const onClose = (): void => fail(reason || "the connection was refused or broke off");
+  const onClose = (): void => fail(reason);
 
   const deadline = clock.timer(timeoutMs, () => {
     fail(`no answer within ${timeoutMs} ms`);
@@ -111,11 +111,11 @@ export const dial: Dialer = (url, handlers, options) => {
   };
   const open = async (): Promise<void> => {
     const { protocol, hostname } = new URL(url);
-    await awaitDns(hostname, lookup.signal);
+    await awaitDns(hostname, preparing.signal);
     const tls = protocol === "wss:" && options.tls !== undefined
       ? (await import("./tls_node.ts")).readCertificate(options.tls)
       : undefined;
-    await openClientWebSocket(url, { headers, protocols, zeroMask, tls }, take);
+    await openClientWebSocket(url, { headers, protocols, zeroMask, tls, signal: preparing.signal }, take);
   };
   open().catch((thrown) => fail(reasonOf(thrown)));
   return {

@@ -1,6 +1,7 @@
-/** Reads certificates from files, with node:fs and node:crypto. */
+/** Prepares TLS connections, with the modules of Node. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { connect, type Socket } from "node:net";
 import { FlotillaError, reasonOf } from "./errors.ts";
 import type { TlsFiles } from "./tls_files.ts";
 
@@ -38,4 +39,18 @@ export function readCertificate({ certFile, keyFile, caFile }: TlsFiles): Certif
     "invalid-option",
     `cannot use TLS with ${files}: the key does not belong to the certificate`,
   );
+}
+
+/** Opens the TCP connection for a `wss:` URL. Rejects if that fails, or if `signal` fires first. */
+export function connectTcp({ hostname, port }: URL, signal?: AbortSignal): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const socket = connect(Number(port || 443), hostname.replace(/^\[(.*)\]$/, "$1"));
+    const abort = (): void => void socket.destroy(signal?.reason);
+    signal?.addEventListener("abort", abort, { once: true });
+    socket.on("error", reject).once("connect", () => {
+      signal?.removeEventListener("abort", abort);
+      resolve(socket);
+    });
+  });
 }

@@ -58,3 +58,10 @@ test(
   },
   30_000,
 );
+
+test("a node on Deno frees its failed attempts to reach a peer over TLS", async () => {
+  const [command, args] = commandFor("deno", `${ROOT}/test/cluster/dial_memory.ts`);
+  await using child = startChild(command, args, { env: { DENO_V8_FLAGS: "--expose-gc" } });
+  const [, kept] = await child.waitFor(/(-?\d+) bytes/);
+  expect(Number(kept)).toBeLessThan(8_000);
+}, 30_000);
