@@ -7,6 +7,11 @@ function startWithGc(file: string): ReturnType<typeof startChild> {
   return startChild(command, ["--expose-gc", ...args]);
 }
 
+function startOnDenoWithGc(file: string): ReturnType<typeof startChild> {
+  const [command, args] = commandFor("deno", `${ROOT}/test/cluster/${file}`);
+  return startChild(command, args, { env: { DENO_V8_FLAGS: "--expose-gc" } });
+}
+
 test("a node frees the long replies that it cannot send to a client that never reads", async () => {
   await using child = startWithGc("reply_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
@@ -60,8 +65,13 @@ test(
 );
 
 test("a node on Deno frees its failed attempts to reach a peer over TLS", async () => {
-  const [command, args] = commandFor("deno", `${ROOT}/test/cluster/dial_memory.ts`);
-  await using child = startChild(command, args, { env: { DENO_V8_FLAGS: "--expose-gc" } });
+  await using child = startOnDenoWithGc("dial_memory.ts");
   const [, kept] = await child.waitFor(/(-?\d+) bytes/);
   expect(Number(kept)).toBeLessThan(8_000);
+}, 30_000);
+
+test("a server on Deno soon frees the connections that closed before their TLS handshake", async () => {
+  await using child = startOnDenoWithGc("handshake_memory.ts");
+  const [, kept] = await child.waitFor(/(-?\d+) bytes/);
+  expect(Number(kept)).toBeLessThan(3_500);
 }, 30_000);

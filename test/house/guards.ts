@@ -354,6 +354,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "the channels of an identity share one copy of the same info",
   },
   {
+    harm: "strangers fill the memory of a node on Deno with closed connections to its TLS port",
+    file: "src/server/sockets/node.ts",
+    guard: "...handshakes, ",
+    instead: "",
+    testFile: "test/cluster/reply_memory.mixed.test.ts",
+    testName: "a server on Deno soon frees the connections that closed before their TLS handshake",
+  },
+  {
     harm: "strangers block a node with invalid percent-encoding",
     file: "src/server/admission.ts",
     guard: "decoded(request.url) === undefined",

@@ -38,6 +38,12 @@ const HEADERS_CHECK_MS_MAX = 30_000;
  */
 const KEEP_ALIVE_MS = 75_000;
 /**
+ * How long a TLS handshake may take on Deno, unless `heartbeatTimeoutMs` is shorter. Deno (2.9.5) keeps a connection
+ * that closes before its handshake in memory until this timeout. With the default of two minutes, an attacker could
+ * fill gigabytes with closed connections.
+ */
+const DENO_HANDSHAKE_MS_MAX = 10_000;
+/**
  * The maximum number of unanswered requests on one connection (HTTP pipelining). `node:http` starts all
  * requests that it has read, so one megabyte of short requests would block the event loop for seconds.
  */
@@ -201,8 +207,10 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
   };
   const { tls } = settings;
   const certificate = tls && readCertificate(tls);
+  const handshakeTimeout = Math.min(settings.heartbeatTimeoutMs, DENO_HANDSHAKE_MS_MAX);
+  const handshakes = "Deno" in globalThis ? { handshakeTimeout } : {};
   const tlsServer = certificate &&
-    createTlsServer({ ...options, ...serverTls(certificate) }, handlers.request);
+    createTlsServer({ ...options, ...handshakes, ...serverTls(certificate) }, handlers.request);
   const server = tlsServer ?? createServer(options, handlers.request);
   if (room.connections < Infinity) {
     server.maxConnections = room.connections;
