@@ -159,6 +159,7 @@ export interface User {
    * the list until its closing handshake has ended.
    *
    * Up to 128 queries to one node are in flight. Further calls wait, and reject with `backpressure` after 10 seconds.
+   * A call for a long list also rejects with `backpressure` while other unfinished lists hold two million members.
    */
   connections(): Promise<Member[]>;
   /**
