@@ -2,7 +2,6 @@ import { decodeRenewal, encodeRenew, KIND } from "../client_protocol.ts";
 import type { Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { reasonOf } from "../lib/errors.ts";
-import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import type { Admission, IdentityCopy } from "./admission.ts";
 import type { Serving } from "./serving.ts";
@@ -17,6 +16,8 @@ const RENEW_BEFORE_MS = 60_000;
  * interval would be shorter than this many ms.
  */
 const RENEW_MS_MIN = 20;
+/** The server reads the system's clock at least this often, in ms, because timers do not follow its jumps. */
+const CLOCK_CHECK_MS = 60_000;
 /**
  * The maximum number of renewals that a client can save up. The client may renew its credentials once per
  * request from the server, which sends about 12 requests before the credentials expire.
@@ -110,11 +111,11 @@ export class Expiry implements SocketEvents {
   }
 
   #wait(): void {
-    const leftMs = this.#expiresAt - this.#serving.clock.wallTime();
+    const now = this.#serving.clock.wallTime();
+    const leftMs = this.#expiresAt - now;
     const untilRenewalMs = Math.max(leftMs - RENEW_BEFORE_MS, leftMs / 2);
     const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
-    const delayMs = Math.ceil(Math.min(mayRenew ? untilRenewalMs : leftMs, TIMER_MS_MAX));
-    this.#timer = this.#serving.clock.timer(Math.max(0, delayMs), () => {
+    this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
       if (this.#serving.clock.wallTime() >= this.#expiresAt) {
         this.#serving.countRejection("unauthorized");
         return this.#socket.close(CLOSE.unauthorized, EXPIRED);
@@ -124,6 +125,15 @@ export class Expiry implements SocketEvents {
       }
       this.#wait();
     });
+  }
+
+  /** Calls `fire` at `time`, in milliseconds since the Unix epoch. */
+  #callAt(time: number, fire: () => void): void {
+    const { clock } = this.#serving;
+    const delayMs = Math.max(Math.ceil(time - clock.wallTime()), 0);
+    this.#timer = delayMs > CLOCK_CHECK_MS
+      ? clock.timer(CLOCK_CHECK_MS, () => this.#callAt(time, fire))
+      : clock.timer(delayMs, fire);
   }
 
   /**

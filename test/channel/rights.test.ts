@@ -374,6 +374,26 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
+  test("credentials are renewed and expire on time after the system's clock has jumped forward", async () => {
+    const clock = new SimClock();
+    const view = clock.view();
+    const sink = Object.assign(new FakeSink(view), { terminate: () => {} });
+    new Expiry(NO_EVENTS, sink, {
+      identity: copyIdentity({ expiresAt: view.wallTime() + 3_601_000 }),
+      url: "ws://node.test/ws",
+      headers: new Headers(),
+      identify: () => new Promise(() => {}),
+      renewed: () => {},
+    }, { clock: view, countRejection: () => {} });
+    view.skewMs = 3_000_000;
+    await clock.advance(540_999);
+    expect(sink.received.length).toBe(0);
+    await clock.advance(1);
+    expect([sink.received.length, sink.closedWith]).toEqual([1, undefined]);
+    await clock.advance(60_000);
+    expect(sink.closedWith?.code).toBe(4001);
+  });
+
   test("a client loses a forbidden subscription even if it renews its credentials faster than authorize() answers", async () => {
     let isAllowed = true;
     await using it = await world(() => isAllowed || sleep(it.node.clock, 10).then(() => false));
