@@ -106,14 +106,13 @@ export async function openClientWebSocket(
     const tcp = deno !== undefined && url.startsWith("wss:")
       ? { socket: await (await import("./tls_node.ts")).connectTcp(new URL(url), options.signal) }
       : {};
-    const webSocket = new ws.WebSocket(url, protocols, {
-      headers,
-      perMessageDeflate: false,
-      ...masking,
-      ...tls,
-      ...tcp,
-    });
-    return take({ webSocket, holdsSmallWrites: false });
+    try {
+      const settings = { headers, perMessageDeflate: false, ...masking, ...tls, ...tcp };
+      return take({ webSocket: new ws.WebSocket(url, protocols, settings), holdsSmallWrites: false });
+    } catch (thrown) {
+      tcp.socket?.destroy();
+      throw thrown;
+    }
   }
   const webSocket = isServerRuntime()
     ? new (WebSocket as unknown as ExtendedWebSocket)(url, { headers: { ...headers }, protocols, tls })

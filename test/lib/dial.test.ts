@@ -1,6 +1,6 @@
 /** Connects client sockets of this runtime to a server on the same runtime. */
 import { createHash } from "node:crypto";
-import { type AddressInfo, createServer } from "node:net";
+import { type AddressInfo, connect, createServer } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
 import { dial } from "../../src/lib/dial.ts";
@@ -208,6 +208,23 @@ describe("dial", () => {
     expect(await outcome(`ws://127.0.0.1:${port}`, 100)).toBe("failed: no answer within 100 ms");
     for (const connection of held) connection.destroy();
     mute.close();
+  });
+
+  test("dial() leaves no connection open if the WebSocket client refuses a wss: URL", async () => {
+    let open = 0;
+    const server = createServer((connection) => {
+      open++;
+      connection.on("error", () => {}).on("close", () => open--).resume().write("hello");
+    });
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    const { port } = server.address() as AddressInfo;
+    expect(await outcome(`wss://127.0.0.1:${port}/#fragment`, 4_000)).toMatch(/^failed: /);
+    // The server accepts connections in order, so it has counted any earlier one when it greets this one.
+    const later = connect(port, "127.0.0.1");
+    await new Promise((resolve) => later.once("data", resolve));
+    later.destroy();
+    await until("all connections to close", () => open === 0);
+    server.close();
   });
 
   test("a dialled socket calls no handler after cancel()", async () => {
