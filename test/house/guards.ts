@@ -358,7 +358,7 @@ const PROTECTIONS: readonly Guard[] = [
     file: "src/server/sockets/node.ts",
     guard: "...handshakes, ",
     instead: "",
-    testFile: "test/cluster/reply_memory.mixed.test.ts",
+    testFile: "test/cluster/memory.mixed.test.ts",
     testName: "a server on Deno soon frees the connections that closed before their TLS handshake",
   },
   {

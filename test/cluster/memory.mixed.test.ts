@@ -1,3 +1,4 @@
+/** Tests that a node frees memory. Each test runs a program that can call `gc()`. */
 import { expect, test } from "bun:test";
 import { startChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
