@@ -186,8 +186,9 @@ export interface ClusterOptions {
   /**
    * How far the clocks of two nodes may differ, in milliseconds. Up to this limit, a newer connection
    * replaces an older one with the same id, provided that its node had learned of the older one. Otherwise,
-   * for example if both were opened during a partition, the nodes' clocks decide which one is newer. Default
-   * 86,400,000 (a day).
+   * for example if both were opened during a partition, the nodes' clocks decide which one is newer. So keep
+   * the clocks synchronized, or a client that changes nodes quickly may be replaced by its own closed
+   * connection (close code 4409). Default 86,400,000 (a day).
    */
   readonly clockSkewMaxMs?: number | undefined;
   /**
