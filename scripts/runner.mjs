@@ -41,7 +41,7 @@ const OUTPUT_CHARS_MAX = 64_000;
 const PIPES_CLOSE_MS = 2_000;
 
 /** For each running test process, the function that kills it. */
-const running = new Set();
+const killers = new Set();
 
 function killGroup(pid) {
   try {
@@ -64,7 +64,7 @@ function killTest(pid, groupsFolder) {
  * Ends this process on SIGINT, SIGTERM or SIGHUP. Whenever this process ends, kills all tests that still run.
  */
 export function stopOnSignals() {
-  process.on("exit", () => running.forEach((kill) => kill()));
+  process.on("exit", () => killers.forEach((kill) => kill()));
   for (const [signal, code] of [["SIGINT", 130], ["SIGTERM", 143], ["SIGHUP", 129]]) {
     process.on(signal, () => process.exit(code));
   }
@@ -201,7 +201,7 @@ async function runProcess({ files, runtime }, { full, envFor }) {
     stream.on("data", (text) => output = (output + text).slice(-OUTPUT_CHARS_MAX));
   }
   const kill = () => killTest(child.pid, groupsFolder);
-  if (child.pid !== undefined) running.add(kill);
+  if (child.pid !== undefined) killers.add(kill);
   let timedOut = false;
   let timer;
   const killAtLimit = () => {
@@ -221,7 +221,7 @@ async function runProcess({ files, runtime }, { full, envFor }) {
   if (child.pid !== undefined) {
     // Kills any processes that the test file left running.
     kill();
-    running.delete(kill);
+    killers.delete(kill);
     let late;
     await Promise.race([closed, new Promise((resolve) => late = setTimeout(resolve, PIPES_CLOSE_MS))]);
     clearTimeout(late);
