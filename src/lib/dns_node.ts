@@ -3,7 +3,7 @@ import dns from "node:dns";
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { FlotillaError, shown } from "./errors.ts";
-import { isLoopback } from "./loopback.ts";
+import { isLoopback, withoutBrackets } from "./loopback.ts";
 
 /**
  * The timeout of the first DNS attempt; it doubles for the second. Both attempts fit within the timeout of
@@ -16,7 +16,7 @@ const NDOTS_DEFAULT = 1;
 
 /** Returns all addresses of `host`, using the system resolver. IPv6 addresses are in brackets. */
 export async function lookUp(host: string): Promise<string[]> {
-  const found = await dns.promises.lookup(host.replace(/^\[(.*)\]$/, "$1"), { all: true });
+  const found = await dns.promises.lookup(withoutBrackets(host), { all: true });
   return found.map(({ address, family }) => family === 6 ? `[${address}]` : address);
 }
 
@@ -32,7 +32,7 @@ export async function lookUp(host: string): Promise<string[]> {
  */
 export async function askDns(host: string, signal: AbortSignal, folder = "/etc"): Promise<void> {
   const name = host.toLowerCase();
-  if (isLoopback(name) || isIP(name.replace(/^\[(.*)\]$/, "$1")) !== 0) return;
+  if (isLoopback(name) || isIP(withoutBrackets(name)) !== 0) return;
   // The system resolves `.local` names with multicast DNS (RFC 6762). Some DNS servers never answer
   // queries for them.
   if (/^[^.]+\.local\.?$/.test(name)) return;

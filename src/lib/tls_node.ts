@@ -3,6 +3,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { FlotillaError, reasonOf } from "./errors.ts";
+import { withoutBrackets } from "./loopback.ts";
 import type { TlsFiles } from "./tls_files.ts";
 
 /** A certificate, its private key and an optional CA certificate, in PEM format. */
@@ -45,7 +46,7 @@ export function readCertificate({ certFile, keyFile, caFile }: TlsFiles): Certif
 export function connectTcp({ hostname, port }: URL, signal?: AbortSignal): Promise<Socket> {
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
-    const socket = connect(Number(port || 443), hostname.replace(/^\[(.*)\]$/, "$1"));
+    const socket = connect(Number(port || 443), withoutBrackets(hostname));
     const abort = (): void => void socket.destroy(signal?.reason);
     signal?.addEventListener("abort", abort, { once: true });
     socket.on("error", reject).once("connect", () => {

@@ -4,7 +4,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../lib/heartbeat.ts";
 import { ipRange } from "../lib/ip_address.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { isLoopback } from "../lib/loopback.ts";
+import { isLoopback, withoutBrackets } from "../lib/loopback.ts";
 import { consoleLogger } from "../lib/logger.ts";
 import {
   callable,
@@ -103,7 +103,7 @@ function resolve(options: ListenOptions): ListenSettings {
   // The types require a port, but callers in JavaScript may leave it out.
   if (options.port === undefined) throw new FlotillaError("invalid-option", `port must be ${RULES.port[1]}`);
   // Node does not accept the brackets that an IPv6 address has in a URL.
-  const hostname = (options.hostname ?? HOSTNAME_DEFAULT).replace(/^\[(.*)\]$/, "$1");
+  const hostname = withoutBrackets(options.hostname ?? HOSTNAME_DEFAULT);
   return {
     ...clientSettings(options, options),
     hostname,

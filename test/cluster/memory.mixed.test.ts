@@ -3,14 +3,10 @@ import { expect, test } from "bun:test";
 import { startChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
 
-function startWithGc(file: string): ReturnType<typeof startChild> {
-  const [command, args] = commandFor("node", `${ROOT}/test/cluster/${file}`, []);
+function startWithGc(file: string, runtime: "node" | "deno" = "node"): ReturnType<typeof startChild> {
+  const [command, args] = commandFor(runtime, `${ROOT}/test/cluster/${file}`);
+  if (runtime === "deno") return startChild(command, args, { env: { DENO_V8_FLAGS: "--expose-gc" } });
   return startChild(command, ["--expose-gc", ...args]);
-}
-
-function startOnDenoWithGc(file: string): ReturnType<typeof startChild> {
-  const [command, args] = commandFor("deno", `${ROOT}/test/cluster/${file}`);
-  return startChild(command, args, { env: { DENO_V8_FLAGS: "--expose-gc" } });
 }
 
 test("a node frees the long replies that it cannot send to a client that never reads", async () => {
@@ -66,13 +62,13 @@ test(
 );
 
 test("a node on Deno frees its failed attempts to reach a peer over TLS", async () => {
-  await using child = startOnDenoWithGc("dial_memory.ts");
+  await using child = startWithGc("dial_memory.ts", "deno");
   const [, kept] = await child.waitFor(/(-?\d+) bytes/);
   expect(Number(kept)).toBeLessThan(8_000);
 }, 30_000);
 
 test("a server on Deno soon frees the connections that closed before their TLS handshake", async () => {
-  await using child = startOnDenoWithGc("handshake_memory.ts");
+  await using child = startWithGc("handshake_memory.ts", "deno");
   const [, kept] = await child.waitFor(/(-?\d+) bytes/);
   expect(Number(kept)).toBeLessThan(3_500);
 }, 30_000);

@@ -2,6 +2,7 @@
 import { loadAmqp } from "../../src/lib/amqp.ts";
 import { awaitDns } from "../../src/lib/dns.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
+import { withoutBrackets } from "../../src/lib/loopback.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import type { OpenPipe } from "./amqp_pipe.ts";
 import { type Broker, DEFAULT_LIMITS } from "./contract.ts";
@@ -64,7 +65,7 @@ export function rabbitMqBroker(text: string): Broker {
 
 function tcpPipe({ protocol, hostname, port }: URL): OpenPipe {
   const tls = protocol === "amqps:";
-  const host = hostname.replace(/^\[(.*)\]$/, "$1");
+  const host = withoutBrackets(hostname);
   const end = { host, port: Number(port) || (tls ? 5_671 : 5_672), tls };
   return async (events, signal) => {
     await awaitDns(host, signal);
