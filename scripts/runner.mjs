@@ -52,8 +52,8 @@ function killGroup(pid) {
 }
 
 /**
- * Kills a test process and all processes that it has started. Those of test/support/child.ts have their own
- * process groups, and each of them has a file in `groupsFolder` that is named after its pid.
+ * Kills a test process and all processes that it has started. `startChild()` puts each child in its own
+ * process group, and records the child's pid as a file name in `groupsFolder`.
  */
 function killTest(pid, groupsFolder) {
   killGroup(pid);

@@ -19,10 +19,7 @@ export interface StaleConnection {
 /** Finds local connections whose socket was closed or replaced without the cluster being notified. */
 export class ConnectionHealth {
   readonly #directory: Pick<Directory, "localConnections">;
-  /**
-   * The handle of the last connection that the current pass has checked. An iterator cannot take its place: on Node
-   * and Deno, an idle iterator of a Map keeps the deleted entries in memory.
-   */
+  /** The handle of the last connection that the current pass has checked. */
   #checkedHandle = 0;
   /** The outboxes whose sockets were already closing at an earlier health check. */
   readonly #closing = new WeakSet<Outbox>();

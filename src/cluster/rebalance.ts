@@ -39,10 +39,7 @@ export interface RebalanceParts
 export class Rebalance {
   readonly #parts: RebalanceParts;
   readonly #spread = new Spread();
-  /**
-   * The handle of the last client that `#move()` has considered. An iterator cannot take its place: on Node and
-   * Deno, an idle iterator of a Map keeps the deleted entries in memory.
-   */
+  /** The handle of the last client that `#move()` has considered. */
   #consideredHandle = 0;
   /**
    * The handle of this node's newest client when the rebalancing began. Handles increase, so clients with

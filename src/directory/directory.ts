@@ -157,7 +157,10 @@ export class Directory implements LinkService {
     return this.#own.get(connectionId);
   }
 
-  /** Returns this node's own connections, in the order of registration. */
+  /**
+   * Returns this node's own connections, in the order of their handles. To continue later, keep the last handle and
+   * not the iterator: on Node and Deno, an idle Map iterator keeps deleted entries in memory.
+   */
   localConnections(): IterableIterator<LocalConnection> {
     return this.#own.connections();
   }

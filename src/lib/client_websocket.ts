@@ -32,7 +32,7 @@ export interface ClientWebSocketOptions {
    * including Deno's built-in one, ignore it.
    */
   readonly tls?: Certificate | undefined;
-  /** Cancels the attempt while there is no WebSocket yet. */
+  /** Aborts the TCP connection attempt that precedes a `wss:` handshake on Deno. Has no effect otherwise. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -102,7 +102,7 @@ export async function openClientWebSocket(
   if (ws !== undefined) {
     const masking = zeroMask ? { generateMask: (mask: Uint8Array) => void mask.fill(0) } : {};
     // Deno (2.9.5) never frees a TLS socket whose TCP connection did not open, and a node keeps dialling the
-    // addresses of dead peers. So TLS starts only on an open connection.
+    // addresses of dead peers. So on Deno, this code opens the TCP connection first, and then starts TLS on it.
     const tcp = deno !== undefined && url.startsWith("wss:")
       ? { socket: await (await import("./tls_node.ts")).connectTcp(new URL(url), options.signal) }
       : {};

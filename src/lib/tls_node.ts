@@ -1,4 +1,4 @@
-/** Prepares TLS connections, with the modules of Node. */
+/** Reads certificates, and opens TCP connections for TLS. Uses Node's built-in modules. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";

@@ -191,8 +191,8 @@ export class Publisher implements LinkService {
   stop(): void {
     this.#stopped = true;
     this.#answers.stop();
-    // The oldest waiting publication may have reached some clients. Without an answer, `down()` on its node would
-    // report that it has reached nobody.
+    // The oldest waiting publication may have reached some clients. Without an answer, the publishing node
+    // would report that the publication reached no client here.
     this.#queue.front()?.resolve(UNCONFIRMED);
   }
 

@@ -16,7 +16,7 @@ const RENEW_BEFORE_MS = 60_000;
  * interval would be shorter than this many ms.
  */
 const RENEW_MS_MIN = 20;
-/** The server reads the system's clock at least this often, in ms, because timers do not follow its jumps. */
+/** The longest time between two checks of the system clock, in ms. Timers do not notice when that clock jumps. */
 const CLOCK_CHECK_MS = 60_000;
 /**
  * The maximum number of renewals that a client can save up. The client may renew its credentials once per
@@ -127,7 +127,7 @@ export class Expiry implements SocketEvents {
     });
   }
 
-  /** Calls `fire` at `time`, in milliseconds since the Unix epoch. */
+  /** Calls `fire` when the system clock reaches `time`, a Unix timestamp in milliseconds. */
   #callAt(time: number, fire: () => void): void {
     const { clock } = this.#serving;
     const delayMs = Math.max(Math.ceil(time - clock.wallTime()), 0);

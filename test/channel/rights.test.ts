@@ -258,7 +258,7 @@ test("a client cannot subscribe if the server has neither authorize nor the opti
   expect(await it.members("news")).toEqual([]);
 });
 
-test("the channels of an identity share one copy of the same info", () => {
+test("copyIdentity() stores an `info` only once if several channels have the same one", () => {
   const info = { name: "Eve" };
   const { channels } = copyIdentity({ channels: { a: { info }, b: { info: 1 }, c: { info }, d: {} } });
   expect(channels).toEqual({ a: { info }, b: { info: 1 }, c: { info }, d: {} });

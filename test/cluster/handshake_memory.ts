@@ -26,7 +26,7 @@ async function heapAfter(connections: number, waitMs: number): Promise<number> {
   for (let count = 0; count < connections; count++) {
     await once(connect(listener.port, "127.0.0.1").end().resume(), "close");
   }
-  // Timers fire in order, so the server's timers of at most `waitMs` fire first.
+  // Timers fire in order, so every server timeout of up to `waitMs` has fired when this sleep ends.
   await sleep(waitMs + 10);
   gc();
   return process.memoryUsage().heapUsed;

@@ -351,7 +351,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "copies.set(text, copy);",
     instead: "",
     testFile: "test/channel/rights.test.ts",
-    testName: "the channels of an identity share one copy of the same info",
+    testName: "copyIdentity() stores an `info` only once if several channels have the same one",
   },
   {
     harm: "strangers fill the memory of a node on Deno with closed connections to its TLS port",

@@ -16,7 +16,7 @@ async function twoNodes() {
   await sim.whole();
   /** The number of acknowledgements in each request. */
   const batches: number[] = [];
-  /** While this list has errors, each request takes the first one and rejects with it. */
+  /** Errors to inject. Each request removes the first error, if there is one, and rejects with it. */
   const failures: Error[] = [];
   const { nodeId, serving, onNodeRequest, requestNodes } = b.cluster;
   const requestNode: AdapterCluster["requestNode"] = (to, topic, data, options) => {
