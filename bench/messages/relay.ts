@@ -31,7 +31,11 @@ export const relay: Contender = {
 
   async sendTo(peerUrl, connectionIds) {
     const { webSocket: socket } = await new Promise<ClientWebSocket>((resolve, reject) => {
-      openClientWebSocket(peerUrl, { headers: {}, protocols: [] }, resolve).catch(reject);
+      openClientWebSocket(
+        peerUrl,
+        { headers: {}, protocols: [], signal: new AbortController().signal },
+        resolve,
+      ).catch(reject);
     });
     socket.binaryType = "arraybuffer";
     await new Promise((resolve, reject) => {

@@ -88,7 +88,8 @@ class RelayedEnd {
 
   static async open(url: string): Promise<RelayedEnd> {
     const { webSocket } = await new Promise<ClientWebSocket>((resolve, reject) => {
-      openClientWebSocket(url, { headers: {}, protocols: [] }, resolve).catch(reject);
+      openClientWebSocket(url, { headers: {}, protocols: [], signal: new AbortController().signal }, resolve)
+        .catch(reject);
     });
     webSocket.binaryType = "arraybuffer";
     await new Promise((resolve, reject) => {

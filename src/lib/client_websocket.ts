@@ -32,8 +32,8 @@ export interface ClientWebSocketOptions {
    * including Deno's built-in one, ignore it.
    */
   readonly tls?: Certificate | undefined;
-  /** Aborts the TCP connection attempt that precedes a `wss:` handshake on Deno. Has no effect otherwise. */
-  readonly signal?: AbortSignal | undefined;
+  /** Must abort if the attempt fails or is cancelled, to close the TCP connection of `prepareTls()`. */
+  readonly signal: AbortSignal;
 }
 
 export interface ClientWebSocket {
@@ -101,18 +101,12 @@ export async function openClientWebSocket(
   const ws = await (loading ??= loadWs());
   if (ws !== undefined) {
     const masking = zeroMask ? { generateMask: (mask: Uint8Array) => void mask.fill(0) } : {};
-    // Deno (2.9.5) never frees a TLS socket whose TCP connection did not open, and a node keeps dialling the
-    // addresses of dead peers. So on Deno, this code opens the TCP connection first, and then starts TLS on it.
-    const tcp = deno !== undefined && url.startsWith("wss:")
-      ? { socket: await (await import("./tls_node.ts")).connectTcp(new URL(url), options.signal) }
+    const { protocol, hostname, port } = new URL(url);
+    const prepared = protocol === "wss:"
+      ? await (await import("./tls_node.ts")).prepareTls(hostname, Number(port || 443), options.signal)
       : {};
-    try {
-      const settings = { headers, perMessageDeflate: false, ...masking, ...tls, ...tcp };
-      return take({ webSocket: new ws.WebSocket(url, protocols, settings), holdsSmallWrites: false });
-    } catch (thrown) {
-      tcp.socket?.destroy();
-      throw thrown;
-    }
+    const settings = { headers, perMessageDeflate: false, ...masking, ...tls, ...prepared };
+    return take({ webSocket: new ws.WebSocket(url, protocols, settings), holdsSmallWrites: false });
   }
   const webSocket = isServerRuntime()
     ? new (WebSocket as unknown as ExtendedWebSocket)(url, { headers: { ...headers }, protocols, tls })

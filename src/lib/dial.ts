@@ -60,19 +60,20 @@ export const dial: Dialer = (url, handlers, options) => {
   let holdsSmallWrites = false;
   let reason = "";
   let settled = false;
-  const preparing = new AbortController();
+  const attempt = new AbortController();
 
   const settle = (): boolean => {
     if (settled) return false;
     settled = true;
     deadline.cancel();
-    preparing.abort();
     ws?.removeEventListener("open", onOpen);
     ws?.removeEventListener("close", onClose);
     return true;
   };
   const fail = (why: string): void => {
-    if (settle()) handlers.failed(why || "the connection was refused or broke off");
+    if (!settle()) return;
+    attempt.abort();
+    handlers.failed(why || "the connection was refused or broke off");
   };
   const onOpen = (): void => {
     if (ws === undefined || !settle()) return;
@@ -111,16 +112,18 @@ export const dial: Dialer = (url, handlers, options) => {
   };
   const open = async (): Promise<void> => {
     const { protocol, hostname } = new URL(url);
-    await awaitDns(hostname, preparing.signal);
+    await awaitDns(hostname, attempt.signal);
     const tls = protocol === "wss:" && options.tls !== undefined
       ? (await import("./tls_node.ts")).readCertificate(options.tls)
       : undefined;
-    await openClientWebSocket(url, { headers, protocols, zeroMask, tls, signal: preparing.signal }, take);
+    await openClientWebSocket(url, { headers, protocols, zeroMask, tls, signal: attempt.signal }, take);
   };
   open().catch((thrown) => fail(reasonOf(thrown)));
   return {
     cancel() {
-      if (settle()) ws?.close();
+      if (!settle()) return;
+      ws?.close();
+      attempt.abort();
     },
   };
 };

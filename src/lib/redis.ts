@@ -1,4 +1,4 @@
-/** Loads the optional dependency node-redis and validates Redis URLs. */
+/** Loads the optional dependency node-redis, prepares its sockets, and validates Redis URLs. */
 import { orFromNpm } from "./npm_package.ts";
 
 export type RedisModule = typeof import("redis");
@@ -10,6 +10,21 @@ export async function loadRedis(): Promise<RedisModule> {
   } catch (thrown) {
     return await orFromNpm<RedisModule>("redis@^6.0.0")(thrown);
   }
+}
+
+/**
+ * Returns the option `socket` for a client that connects to `url` only once. Without `signal`, a TLS handshake
+ * that gets no answer could not be aborted. Rejects like `prepareTls()`.
+ */
+export async function singleUseSocket(
+  url: string,
+  signal: AbortSignal,
+): Promise<{ readonly reconnectStrategy: false; readonly signal: AbortSignal }> {
+  const { protocol, hostname, port } = new URL(url);
+  const prepared = protocol === "rediss:"
+    ? await (await import("./tls_node.ts")).prepareTls(hostname, Number(port || 6_379), signal)
+    : {};
+  return { reconnectStrategy: false, signal, ...prepared };
 }
 
 /**

@@ -1,7 +1,7 @@
-/** Reads certificates, and opens TCP connections for TLS. Uses Node's built-in modules. */
+/** Reads certificates, and prepares TLS connections. Uses Node's built-in modules. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { connect, type Socket } from "node:net";
+import { connect, isIP, type Socket } from "node:net";
 import { FlotillaError, reasonOf } from "./errors.ts";
 import { withoutBrackets } from "./loopback.ts";
 import type { TlsFiles } from "./tls_files.ts";
@@ -42,16 +42,35 @@ export function readCertificate({ certFile, keyFile, caFile }: TlsFiles): Certif
   );
 }
 
-/** Opens the TCP connection for a `wss:` URL. Rejects if that fails, or if `signal` fires first. */
-export function connectTcp({ hostname, port }: URL, signal?: AbortSignal): Promise<Socket> {
+/**
+ * Returns the options that `tls.connect()` needs in addition to the host and the port. On Deno, this already
+ * opens the TCP connection, and rejects if that fails. `signal` closes that connection, even after it has
+ * opened.
+ */
+export async function prepareTls(
+  hostname: string,
+  port: number,
+  signal: AbortSignal,
+): Promise<{ readonly servername?: string; readonly socket?: Socket }> {
+  const host = withoutBrackets(hostname);
+  return {
+    // Node sends no server name by default, but proxies route by it. The name must not be an IP address (RFC
+    // 6066, section 3).
+    ...isIP(host) === 0 ? { servername: host } : {},
+    // Deno (2.9.6) never frees a TLS socket whose TCP connection did not open, and a node keeps dialling dead
+    // peers and brokers.
+    ..."Deno" in globalThis ? { socket: await connectTcp(host, port, signal) } : {},
+  };
+}
+
+function connectTcp(host: string, port: number, signal: AbortSignal): Promise<Socket> {
   return new Promise((resolve, reject) => {
-    signal?.throwIfAborted();
-    const socket = connect(Number(port || 443), withoutBrackets(hostname));
-    const abort = (): void => void socket.destroy(signal?.reason);
-    signal?.addEventListener("abort", abort, { once: true });
-    socket.on("error", reject).once("connect", () => {
-      signal?.removeEventListener("abort", abort);
-      resolve(socket);
-    });
+    signal.throwIfAborted();
+    const socket = connect(port, host);
+    signal.addEventListener("abort", () => {
+      socket.destroy();
+      reject(signal.reason);
+    }, { once: true });
+    socket.on("error", reject).once("connect", () => resolve(socket.setNoDelay(true)));
   });
 }

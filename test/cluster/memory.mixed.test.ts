@@ -61,10 +61,11 @@ test(
   30_000,
 );
 
-test("a node on Deno frees its failed attempts to reach a peer over TLS", async () => {
+test("a node on Deno frees its failed attempts to reach a peer, a broker or a witness over TLS", async () => {
   await using child = startWithGc("dial_memory.ts", "deno");
-  const [, kept] = await child.waitFor(/(-?\d+) bytes/);
-  expect(Number(kept)).toBeLessThan(8_000);
+  const [line] = await child.waitFor(/\{"peer".*\}/);
+  const kept: Record<string, number> = JSON.parse(line as string);
+  expect(Object.entries(kept).filter(([, bytes]) => bytes > 8_000)).toEqual([]);
 }, 30_000);
 
 test("a server on Deno soon frees the connections that closed before their TLS handshake", async () => {

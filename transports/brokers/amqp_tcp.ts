@@ -1,6 +1,7 @@
 /** Carries AMQP's bytes over TCP or TLS. */
-import { connect, isIP } from "node:net";
+import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { prepareTls } from "../../src/lib/tls_node.ts";
 import type { Pipe, PipeEvents } from "./amqp_pipe.ts";
 
 export interface TcpEnd {
@@ -10,16 +11,15 @@ export interface TcpEnd {
 }
 
 /** Opens a TCP or TLS connection to the broker. Rejects if the attempt fails or `signal` aborts. */
-export function openTcpPipe(
+export async function openTcpPipe(
   { host, port, tls }: TcpEnd,
   events: PipeEvents,
   signal: AbortSignal,
 ): Promise<Pipe> {
-  return new Promise((resolve, reject) => {
+  const prepared = tls ? await prepareTls(host, port, signal) : {};
+  return await new Promise((resolve, reject) => {
     if (signal.aborted) return reject(signal.reason);
-    // Bun and Deno reject an IP address as server name (RFC 6066, section 3).
-    const serverName = isIP(host) === 0 ? { servername: host } : {};
-    const socket = tls ? connectTls({ host, port, ...serverName }) : connect({ host, port });
+    const socket = tls ? connectTls({ host, port, ...prepared }) : connect({ host, port });
     // With Nagle's algorithm, a small write would wait up to 40 ms for the acknowledgement of the previous
     // one.
     socket.setNoDelay(true);

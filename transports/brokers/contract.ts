@@ -51,8 +51,8 @@ export interface Broker {
   load(): Promise<unknown>;
   /**
    * Makes a single connection attempt and subscribes to `channels`. Resolves when all subscriptions are
-   * active. If the attempt fails or `signal` aborts, releases everything and rejects. Channel names consist
-   * of letters, digits and colons.
+   * active. Rejects if the attempt fails or `signal` aborts. After a failure, the caller must abort `signal`,
+   * which releases everything. Channel names consist of letters, digits and colons.
    */
   open(channels: readonly string[], events: BrokerEvents, signal: AbortSignal): Promise<BrokerConnection>;
 }

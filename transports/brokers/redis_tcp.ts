@@ -3,10 +3,10 @@ import { Buffer } from "node:buffer";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { every, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
-import { loadRedis } from "../../src/lib/redis.ts";
+import { loadRedis, singleUseSocket } from "../../src/lib/redis.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
-/** The combined timeout for the DNS lookup and the TCP and TLS handshakes. */
+/** How long node-redis may take for the DNS lookup and the TCP and TLS handshakes together. */
 const CONNECT_MS_MAX = 5_000;
 /** How often the node checks whether Redis has become a replica. */
 const ROLE_CHECK_MS = 2_000;
@@ -23,16 +23,15 @@ export async function openRedisTcp(
   signal: AbortSignal,
 ): Promise<BrokerConnection> {
   const { createClient } = await loadRedis();
-  const client = () =>
+  const client = async () =>
     createClient({
       url,
       RESP: 2,
       disableOfflineQueue: true,
       disableClientInfo: true,
-      // Without the signal, a TLS handshake that gets no answer could not be aborted.
-      socket: { reconnectStrategy: false, connectTimeout: CONNECT_MS_MAX, signal },
+      socket: { ...await singleUseSocket(url, signal), connectTimeout: CONNECT_MS_MAX },
     });
-  const publisher = client(), subscriber = client();
+  const [publisher, subscriber] = await Promise.all([client(), client()]);
   /**
    * Rejects if this Redis is a replica, because nodes that are connected to its master would not receive this
    * node's messages. Accepts replicas in a Redis Cluster, because they forward messages.

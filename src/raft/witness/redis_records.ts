@@ -3,16 +3,17 @@
  * visible in Redis.
  */
 import { hex, utf8 } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
+import type { Clock, Timer } from "../../lib/clock.ts";
 import { derivedNameKey } from "../../lib/derived_bits.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { loadRedis, type RedisModule } from "../../lib/redis.ts";
+import { loadRedis, type RedisModule, singleUseSocket } from "../../lib/redis.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Records } from "./records.ts";
 
 /** After this many ms without an answer, a command fails and its connection is closed. */
 const COMMAND_MS_MAX = 2_000;
+const CONNECT_MS_MAX = 5_000;
 const RECONNECT_MS_MIN = 50;
 const RECONNECT_MS_MAX = 2_000;
 /** The minimum time between two logged failures. The first failure after a reconnect is always logged. */
@@ -52,7 +53,11 @@ export class RedisRecords implements Records {
   readonly #options: RedisRecordsOptions;
   readonly #nameKey: Promise<CryptoKey>;
   #client: Client | undefined;
-  #opening: Promise<void> | undefined;
+  /** Aborts the current connection, or the attempt to open it. */
+  #attempt = new AbortController();
+  /** Starts the next attempt, or ends the current one if it takes too long. */
+  #timer: Timer | undefined;
+  #reconnectMs = RECONNECT_MS_MIN;
   /** Failures before this time are not logged. */
   #quietUntil = -Infinity;
   #closed = false;
@@ -95,8 +100,7 @@ export class RedisRecords implements Records {
     const { clock } = this.#options;
     const key = await this.#keyOf(clusterId, raftId);
     const client = this.#client;
-    if (this.#closed || client === undefined || !client.isReady) {
-      if (client === undefined) this.#open();
+    if (client === undefined || !client.isReady) {
       throw new FlotillaError(
         "not-running",
         "cannot access the witness's record: Redis is not connected",
@@ -104,8 +108,8 @@ export class RedisRecords implements Records {
     }
     const { promise: late, reject } = Promise.withResolvers<never>();
     const timer = clock.timer(COMMAND_MS_MAX, () => {
-      // The connection may be broken, so the next command opens a new one.
-      if (client === this.#client) this.#drop();
+      // The connection may be broken.
+      if (client === this.#client) this.#reconnect();
       reject(
         new FlotillaError(
           "timeout",
@@ -124,37 +128,44 @@ export class RedisRecords implements Records {
   }
 
   #open(): void {
-    if (this.#closed || this.#opening !== undefined) return;
-    this.#opening = this.#connect().catch((thrown) => this.#complain(thrown)).finally(() => {
-      this.#opening = undefined;
-    });
+    const { signal } = this.#attempt = new AbortController();
+    const fail = (thrown: unknown): void => {
+      if (signal.aborted) return;
+      this.#complain(thrown);
+      this.#reconnect();
+    };
+    this.#timer = this.#options.clock.timer(
+      CONNECT_MS_MAX,
+      () => fail(`no answer within ${CONNECT_MS_MAX} ms`),
+    );
+    this.#connect(signal, fail).catch(fail);
   }
 
-  async #connect(): Promise<void> {
-    const { url } = this.#options;
+  async #connect(signal: AbortSignal, lost: (thrown: unknown) => void): Promise<void> {
+    const { url, logger } = this.#options;
     const { createClient } = await loadRedis();
-    if (this.#closed) return;
-    const client = createClient({
-      url,
-      // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
-      // messages again.
-      disableOfflineQueue: true,
-      socket: {
-        connectTimeout: COMMAND_MS_MAX,
-        reconnectStrategy: (retries: number) =>
-          Math.min(RECONNECT_MS_MIN * 2 ** Math.min(retries, 10), RECONNECT_MS_MAX),
-      },
-    }) as Client;
-    client.on("error", (error: unknown) => this.#complain(error));
-    client.on("ready", () => {
-      this.#quietUntil = -Infinity;
-      this.#options.logger.info("connected to the Redis server used as witness", {});
-    });
-    this.#client = client;
-    await client.connect();
+    const socket = await singleUseSocket(url, signal);
+    signal.throwIfAborted();
+    // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
+    // messages again.
+    this.#client = createClient({ url, disableOfflineQueue: true, socket }) as Client;
+    await this.#client.on("error", lost).connect();
+    signal.throwIfAborted();
+    this.#timer?.cancel();
+    this.#reconnectMs = RECONNECT_MS_MIN;
+    this.#quietUntil = -Infinity;
+    logger.info("connected to the Redis server used as witness", {});
+  }
+
+  #reconnect(): void {
+    this.#drop();
+    this.#timer = this.#options.clock.timer(this.#reconnectMs, () => this.#open());
+    this.#reconnectMs = Math.min(2 * this.#reconnectMs, RECONNECT_MS_MAX);
   }
 
   #drop(): void {
+    this.#timer?.cancel();
+    this.#attempt.abort();
     const client = this.#client;
     this.#client = undefined;
     try {

@@ -1,0 +1,59 @@
+/** Tests how a node begins a TLS connection to a broker. */
+import type { Buffer } from "node:buffer";
+import { type AddressInfo, createServer, type Server } from "node:net";
+import { createServer as createTlsServer } from "node:tls";
+import { describe, expect, test } from "bun:test";
+import type { Broker } from "../../../transports/brokers/contract.ts";
+import { rabbitMqBroker } from "../../../transports/brokers/rabbitmq.ts";
+import { redisBroker } from "../../../transports/brokers/redis.ts";
+import { CERTIFICATE, PRIVATE_KEY } from "../../support/certificates.ts";
+
+/** The first byte of a TLS handshake (RFC 8446, 5.1). */
+const HANDSHAKE = 0x16;
+
+describe.each([
+  ["Redis", (address: string) => redisBroker(`rediss://${address}`)],
+  ["RabbitMQ", (address: string) => rabbitMqBroker(`amqps://${address}`)],
+])("TLS to %s", (_name, brokerAt: (address: string) => Broker) => {
+  /** Connects to `server` as if it were the broker, and returns why the attempt failed. */
+  async function failureAt(server: Server, host: string): Promise<string> {
+    await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
+    const attempt = new AbortController();
+    const broker = brokerAt(`${host}:${(server.address() as AddressInfo).port}`);
+    try {
+      return await broker.open(["x"], { message() {}, lost() {} }, attempt.signal).then(() => "", String);
+    } finally {
+      attempt.abort();
+      server.close();
+    }
+  }
+
+  async function firstBytesTo(host: string): Promise<Buffer> {
+    const { promise, resolve } = Promise.withResolvers<Buffer>();
+    const server = createServer((socket) => {
+      socket.on("error", () => {}).once("data", (bytes: Buffer) => {
+        resolve(bytes);
+        socket.destroy();
+      });
+    });
+    await failureAt(server, host);
+    return await promise;
+  }
+
+  test("a node names the broker's host in the handshake, so that a proxy can route by it", async () => {
+    const hello = await firstBytesTo("localhost");
+    expect([hello[0], hello.includes("localhost")]).toEqual([HANDSHAKE, true]);
+  });
+
+  test("a node starts a handshake without a server name if the broker's host is an IP address", async () => {
+    const hello = await firstBytesTo("127.0.0.1");
+    expect([hello[0], hello.includes("127.0.0.1")]).toEqual([HANDSHAKE, false]);
+  });
+
+  test("a node refuses a broker whose certificate it does not trust", async () => {
+    const server = createTlsServer({ cert: CERTIFICATE, key: PRIVATE_KEY }, (socket) => {
+      socket.on("error", () => {}).resume();
+    });
+    expect(await failureAt(server, "127.0.0.1")).toMatch(/certificate/);
+  });
+});
