@@ -115,8 +115,10 @@ export interface ClusterOptions {
    * A leaving node redirects its clients only to nodes that have this URL. If you serve `flotillaRoutes()`
    * yourself, set the option. With `listen()`, it has no default. With `Deno.serve` and `Bun.serve`, the default
    * applies only after the first request to these routes.
+   *
+   * Pass null if no clients may be redirected to this node, for example because it serves only Socket.IO.
    */
-  readonly publicUrl?: string | undefined;
+  readonly publicUrl?: string | null | undefined;
   /**
    * For development on one machine. Trusts everybody who reaches the port: clients can choose their id with
    * `?id=`, the HTTP API needs no token, and nodes need no secret. The node only listens on loopback
@@ -366,7 +368,10 @@ const RULES: OptionRules<ClusterOptions> = {
   ],
   clusterName: [text, "a name"],
   secret: SECRET_RULE,
-  publicUrl: [isSocketOrigin, "an origin ws://host:port or wss://host:port"],
+  publicUrl: [
+    (value) => value === null || isSocketOrigin(value),
+    "an origin ws://host:port or wss://host:port, or null",
+  ],
   dev: [oneOf(true, false), "true or false"],
   seal: [oneOf("auto", "always", "never"), "auto, always or never"],
   healthCheckIntervalMs: [milliseconds, "milliseconds above 0"],
@@ -445,7 +450,7 @@ export function resolveOptions(options: ClusterOptions): ResolvedOptions {
 
 /** Throws `invalid-option` for a public URL that peers would not accept. Null and undefined are valid. */
 export function checkPublicUrl(publicUrl: string | null | undefined): void {
-  checkOptions<ClusterOptions>({ publicUrl: publicUrl ?? undefined }, RULES);
+  checkOptions<ClusterOptions>({ publicUrl }, RULES);
 }
 
 /** Returns the options for `ClusterLinks`. */

@@ -40,6 +40,23 @@ test("nodes behind proxies reach each other by nodeUrl, even if they are configu
 
 const secret = "only the nodes know";
 
+test("a leaving node redirects no client to a node with `publicUrl: null`", async () => {
+  const options = { secret, raft: false, logger: silentLogger };
+  await using a = await serveNode({ ...options, nodeId: "a" });
+  await using b = await serveNode({ ...options, nodeId: "b", nodes: [a.url], publicUrl: null });
+  await using c = await serveNode({ ...options, nodeId: "c", nodes: [a.url] });
+  await until("a to know c", () => a.cluster.view().nodes.some(({ publicUrl }) => publicUrl === c.url));
+  const reasons: string[] = [];
+  for (let count = 0; count < 4; count++) {
+    new WebSocket(`${a.url}/ws`).addEventListener("close", ({ reason }) => void reasons.push(reason));
+  }
+  await until("b to see the clients", () => b.cluster.stats().connections["a"] === 4);
+  const leaving = a.cluster.shutdown();
+  await until("the clients to be redirected", () => reasons.length === 4);
+  expect(new Set(reasons)).toEqual(new Set([JSON.stringify({ redirect: `${c.url}/ws` })]));
+  await Promise.all([leaving, a.cluster.shutdown({ force: true })]);
+});
+
 async function startNode(
   nodeId: string,
   nodes: readonly string[],
