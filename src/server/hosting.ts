@@ -1,4 +1,5 @@
 /** Lets a node's routes accept WebSockets in an app served by `Deno.serve` or `Bun.serve`. */
+import { type Clock, sleep } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { NODE_PING_SHARE } from "../lib/heartbeat.ts";
 import { isLoopback } from "../lib/loopback.ts";
@@ -13,6 +14,9 @@ import { OpenSockets } from "./sockets/open_sockets.ts";
 import { pathOf } from "./sockets/plain_path.ts";
 import { openStandard } from "./sockets/standard_sockets.ts";
 import { type HttpContext, requestContext, setRequestContext } from "./upgrade.ts";
+
+/** After a handshake has taken this long on Deno, the server checks whether its client is still there. */
+const SLOW_HANDSHAKE_MS = 500;
 
 /** The connection info that `Deno.serve` passes to its handler. */
 interface DenoInfo {
@@ -41,7 +45,11 @@ interface Host {
   readonly port: number;
   readonly loopbackOnly: boolean;
   /** Upgrades a request. Returns undefined if that is impossible, for example because the client has gone. */
-  upgrade(wanted: WantedUpgrade, sockets: OpenSockets, settings: ClientSettings): Response | undefined;
+  upgrade(
+    wanted: WantedUpgrade,
+    sockets: OpenSockets,
+    settings: ClientSettings,
+  ): Response | undefined | Promise<Response | undefined>;
 }
 
 /** For each cluster, how many of the handles that `attach()` returned are still open. */
@@ -74,7 +82,7 @@ export function hosting(
     return { limiter, sockets: new OpenSockets(settings, limiter) };
   };
   return async (c, next) => {
-    const host = requestContext(c) === undefined ? hostOf(c) : undefined;
+    const host = requestContext(c) === undefined ? hostOf(c, settings.clock) : undefined;
     if (host === undefined) return await next();
     const request = c.req.raw;
     // The base is for requests without a Host header, whose URL is only a path on Bun.
@@ -99,7 +107,7 @@ export function hosting(
     c.res = undefined;
     c.res = answer.kind === "response"
       ? answer.response
-      : host.upgrade(answer.upgrade, sockets, settings) ?? refused(answer.upgrade, sockets);
+      : await host.upgrade(answer.upgrade, sockets, settings) ?? refused(answer.upgrade, sockets);
   };
 }
 
@@ -126,7 +134,7 @@ export function hostingProblem(c: HttpContext, cluster: ServedCluster): string |
   return "call attach(cluster, server) with the node:http server of this app, or serve the app with listen()";
 }
 
-function hostOf(c: HttpContext): Host | undefined {
+function hostOf(c: HttpContext, clock: Clock): Host | undefined {
   const request = c.req.raw;
   const bun = bunServerOf(c.env);
   if (bun !== undefined) {
@@ -139,14 +147,28 @@ function hostOf(c: HttpContext): Host | undefined {
   }
   if (!("Deno" in globalThis) || !isDenoInfo(c.env)) return undefined;
   const { hostname, port } = c.env.remoteAddr;
+  const arrivedAt = clock.now();
   return {
     from: { address: hostname, port },
     port: 0,
     // Deno does not report the server's listening address. If the client's address is a loopback address,
     // assumes that the server listens only on loopback.
     loopbackOnly: isLoopback(hostname ?? ""),
-    upgrade: (wanted, sockets, settings) => upgradeOnDeno(request, wanted, sockets, settings),
+    async upgrade(wanted, sockets, settings) {
+      // Deno (2.9.6) never frees the file descriptor if it upgrades a client that has gone. Only slow handshakes
+      // are checked, because the first check makes Deno print a warning about `request.signal`.
+      if (clock.now() - arrivedAt >= SLOW_HANDSHAKE_MS && await hasClientGone(request, clock)) {
+        return undefined;
+      }
+      return upgradeOnDeno(request, wanted, sockets, settings);
+    },
   };
+}
+
+async function hasClientGone({ signal }: Request, clock: Clock): Promise<boolean> {
+  // Deno creates the signal on first use, and aborts it only in a later turn.
+  await sleep(clock, 1);
+  return signal.aborted;
 }
 
 function isDenoInfo(env: unknown): env is DenoInfo {

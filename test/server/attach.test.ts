@@ -9,6 +9,7 @@ import { WebSocketServer } from "ws";
 import { connect } from "../../src/client/connect.ts";
 import { encodeMessage } from "../../src/client_protocol.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
+import { systemClock } from "../../src/lib/clock.ts";
 import { Hono } from "../../src/lib/hono.ts";
 import type { Socket } from "../../src/lib/socket.ts";
 import type { SocketEvent } from "../../src/lib/standard_socket.ts";
@@ -255,6 +256,28 @@ test("clients that the runtime's own server could not upgrade do not count as co
     for (const client of clients) client.destroy();
     return clients.every(({ status }) => status === 101);
   });
+});
+
+test("the runtime's own server closes the connection of a client that left during a slow authenticate", async () => {
+  let waitedMs = 0;
+  cluster.clock = { ...systemClock, now: () => systemClock.now() + waitedMs };
+  const answers: (() => void)[] = [];
+  const slow = { authenticate: () => new Promise<object>((resolve) => answers.push(() => resolve({}))) };
+  const server = await serveApp(flotillaRoutes(cluster, slow), cluster, slow, { attach, bunSockets });
+  ends.push(() => server.close());
+  const [patient, impatient] = [
+    await RawClient.connect(server.port, "/ws"),
+    await RawClient.connect(server.port, "/ws"),
+  ];
+  ends.push(() => patient.destroy(), () => impatient.destroy());
+  await until("authenticate runs", () => answers.length === 2);
+  impatient.end();
+  // This round trip gives the server time to notice that the client has disconnected.
+  await (await fetch(`http://127.0.0.1:${server.port}/healthz`)).text();
+  waitedMs = 1_000;
+  for (const answer of answers) answer();
+  await until("the server has closed the connection", () => impatient.ended);
+  await until("the other client is connected", () => patient.status === 101);
 });
 
 test("/readyz answers 503 and suggests attach() if the app's server does not hand WebSockets to the cluster", async () => {

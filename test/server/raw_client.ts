@@ -110,6 +110,11 @@ export class RawClient {
     this.#tcp.resume();
   }
 
+  /** Closes the sending side of the TCP connection without a close frame, and keeps reading. */
+  end(): void {
+    this.#tcp.end();
+  }
+
   /** Ends the connection without a close frame. */
   destroy(): void {
     this.#tcp.destroy();
