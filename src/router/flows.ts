@@ -452,7 +452,8 @@ export class Flows {
 
   #routeChanged(connectionId: string): void {
     const flow = this.#flows.get(connectionId);
-    if (flow?.blocked !== undefined) this.#unblock(flow);
+    // Waits until the connection's registration is complete, because its socket may unregister it during `send()`.
+    if (flow?.blocked !== undefined) queueMicrotask(() => this.#unblock(flow));
   }
 
   #unblock(flow: Flow): void {

@@ -9,7 +9,7 @@ import { sleep } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
-import type { FakeSink } from "../support/fake_sink.ts";
+import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -1554,6 +1554,22 @@ test("a `connectionclose` listener can unregister a user's connection while the 
   a.connect("1", Infinity, { userId: "ann" });
   a.connect("1", Infinity, { userId: "ann" });
   expect(await sim.settle(a.cluster.user("ann").connections())).toEqual([]);
+});
+
+test("a user's socket can unregister its connection when it gets a message that was waiting for it", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const events: string[] = [];
+  for (const name of ["connectionopen", "connectionclose"] as const) {
+    a.cluster.on(name, () => events.push(name));
+  }
+  const sent = a.cluster.routeText("poll", "hi");
+  const poll = new FakeSink(a.clock);
+  poll.onReceived = () => a.cluster.unregisterConnection("poll", poll);
+  a.cluster.registerConnection("poll", { userId: "ann" }, poll);
+  expect(await sim.settle(sent)).toBe(true);
+  expect(await sim.settle(a.cluster.user("ann").connections())).toEqual([]);
+  expect(events).toEqual(["connectionopen", "connectionclose"]);
 });
 
 test("a `join` listener is not called if another listener removes it during the same event", async () => {
