@@ -376,9 +376,9 @@ export class Publisher implements LinkService {
       }
       if (remaining === undefined) heard?.(audience, copies.data, head);
       let waiting: Recipient[] | undefined;
-      // Retries only the remaining connections. If the audience were looked up again, a client that has
-      // reconnected in the meantime could get the message twice.
-      for (const connection of remaining ?? recipients(audience)) {
+      // Lists the recipients only once. Otherwise, a client that reconnects before a retry, or during a socket's
+      // `send()`, could get the message twice.
+      for (const connection of remaining ?? [...recipients(audience)]) {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
         if (waiting === undefined && (memory.makeRoom(copyBytes) || isLate)) {

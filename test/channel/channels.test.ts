@@ -1572,6 +1572,15 @@ test("a user's socket can unregister its connection when it gets a message that 
   expect(events).toEqual(["connectionopen", "connectionclose"]);
 });
 
+test("a client gets a broadcast once, even if its socket registers the client's next socket during send()", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const next = new FakeSink(a.clock);
+  a.connect("poll").onReceived = () => a.cluster.registerConnection("poll", {}, next);
+  expect(await sim.settle(a.cluster.broadcast("hi"))).toEqual({ connections: 1, unknown: 0 });
+  expect(next.received).toEqual([]);
+});
+
 test("a `join` listener is not called if another listener removes it during the same event", async () => {
   await using it = await world(ROOMS);
   const { sim, a } = it;
