@@ -373,6 +373,12 @@ export class ClientChannels {
     for (const wishes of [earlier, added]) {
       await this.#paced(wishes, ([channel, wish]) => this.#enterOrRevoke(channel, wish));
     }
+    // Forgets the channels that exceeded the limit. Otherwise, a later renewal would subscribe the client to them,
+    // even if its identity no longer lists them. If the client has asked too, its request cleans up after itself.
+    for (const [channel, wish] of added) {
+      if (wish.requests > 0 || !this.#isWanted(channel, wish)) continue;
+      if (!this.#serving.channels.isSubscribed(this.#connectionId, channel)) this.#subscribed.delete(channel);
+    }
   }
 
   async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {

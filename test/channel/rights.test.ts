@@ -332,14 +332,20 @@ describe("new credentials", () => {
     expect(await it.members("secret")).toEqual([]);
   });
 
-  test("renewed credentials can replace one channel with another even if the client is at its channel limit", async () => {
-    await using it = await world(({ identity, name }) => identity.channels === undefined || name !== "0");
-    await it.sim.settle(
-      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
-    );
-    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
-    expect(await it.members("new")).toEqual(["alice"]);
-  });
+  test.each([1, 2])(
+    "%i concurrent renewals can replace one channel with another even if the client is at its channel limit",
+    async (length) => {
+      await using it: World = await world(({ identity, name }) =>
+        identity.channels === undefined || name !== "0" || sleep(it.node.clock, 100).then(() => false)
+      );
+      await it.sim.settle(
+        Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+      );
+      const renew = (): Promise<void> => it.channels.renewed(copyIdentity({ channels: { new: {} } }));
+      await it.sim.settle(Promise.all(Array.from({ length }, renew)));
+      expect(await it.members("new")).toEqual(["alice"]);
+    },
+  );
 
   test("a node logs an error if renewed credentials list a channel that exceeds the client's channel limit", async () => {
     await using it = await world(() => true);
@@ -349,6 +355,17 @@ describe("new credentials", () => {
     await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
     expect(await it.members("new")).toEqual([]);
     expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
+  });
+
+  test("a channel that exceeded the client's limit is not subscribed later, when no credentials list it", async () => {
+    await using it = await world(() => true);
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { old: {} } })));
+    await it.request(TOPIC.unsubscribe, "0");
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
+    expect([await it.members("old"), await it.members("new")]).toEqual([[], ["alice"]]);
   });
 
   test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
