@@ -48,7 +48,7 @@ interface Wish {
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
   hadInfo: boolean;
-  /** Set while the latest subscribe request waits for `authorize`. Resolves when it is granted or refused. */
+  /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
@@ -298,14 +298,12 @@ export class ClientChannels {
     // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel.
     // The `presence` permission is therefore checked even if a later request does not ask for presence.
     wish.presence ||= presence;
-    const pause = this.#leaves?.pauseFor(channel);
-    if (pause !== undefined) await pause;
     wish.decision = Promise.withResolvers();
     const undo = (): void => {
       if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
     };
     try {
-      await this.#enter(channel, wish, undo);
+      await this.#enter(channel, wish, undo, this.#leaves?.pauseFor(channel));
     } catch (thrown) {
       undo();
       throw thrown;
@@ -318,10 +316,14 @@ export class ClientChannels {
     return wish;
   }
 
-  /** Checks the client's rights, and then subscribes it. For `onRefused`, see `ClientRights.check`. */
-  async #enter(channel: string, wish: Wish, onRefused: OnRefused): Promise<void> {
+  /**
+   * Waits for `pause`, checks the client's rights, and then subscribes the client. For `onRefused`, see
+   * `ClientRights.check`.
+   */
+  async #enter(channel: string, wish: Wish, onRefused: OnRefused, pause?: Promise<void>): Promise<void> {
     const { presence, decision } = wish;
     try {
+      if (pause !== undefined) await pause;
       wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
       if (presence) {
         await this.#rights.check("presence", channel, onRefused);

@@ -151,6 +151,19 @@ describe("a client", () => {
     expect(it.sink.received).toEqual(received);
   });
 
+  test("a publication and a member list do not overtake subscribe requests that are throttled", async () => {
+    await using it = await world(() => true);
+    for (let leaves = 0; leaves < 10; leaves++) {
+      await it.sim.settle(it.channels.subscribe("room:1"));
+      await it.request(TOPIC.unsubscribe, "room:1");
+    }
+    void it.request(TOPIC.subscribe, { channel: "room:1" });
+    const published = it.request(TOPIC.publish, encodePublish("room:1", "1"));
+    void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
+    const [list] = await it.sim.settle(Promise.all([it.request(TOPIC.members, "room:1"), published]));
+    expect([it.sink.received.includes("1"), list.includes("alice")]).toEqual([true, true]);
+  });
+
   // The SDK sends the second subscribe request when the application adds its first `join` listener.
   test("a member list does not overtake an earlier request for presence events, so that no `join` is lost", async () => {
     await using it = await world(({ action }) =>
