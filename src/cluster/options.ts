@@ -204,7 +204,12 @@ export interface ClusterOptions {
    * has options.
    */
   readonly channels?: Readonly<Record<string, ChannelOptions>> | undefined;
-  /** The maximum number of channel subscriptions per connection. Default 1,000. */
+  /**
+   * The maximum number of channel subscriptions per connection. Default 1,000.
+   *
+   * Do not let an SDK client subscribe to more than 10,000 channels. After a reconnect, it asks for all of them at
+   * once, and may exceed its limit of pending requests. The remaining channels then emit `removed` with `backpressure`.
+   */
   readonly connectionChannelsMax?: number | undefined;
   /**
    * While this node has this many channel subscriptions, each client can subscribe to only 16 channels. This
