@@ -268,7 +268,7 @@ export interface ClientChannel {
   /**
    * Sends a message to all subscribers, including this client if it has subscribed. The client need not be
    * subscribed. Rejects like `FlotillaClient.request()`, and also with `unauthorized` if the client may not
-   * publish.
+   * publish. To be sure that this client gets its own message, await `subscribe()` first.
    *
    * Publications that are sent on one connection to one channel keep their order. After a reconnect, a
    * publication can overtake an earlier one that still waits for `authorize`. This includes a publication that the

@@ -408,9 +408,9 @@ export class ClientChannels {
    * Checks the client's right to publish. Concurrent publications to one channel share one check, because
    * separate checks could finish out of order and reorder the publications.
    *
-   * If the client is also subscribing to the channel, the check waits until `authorize` has decided on the
+   * If the client is also subscribing to the channel, a new check waits until `authorize` has decided on the
    * subscription. Otherwise, a publication could overtake the subscription, and the client would not receive
-   * its own message.
+   * its own message. A publication that shares an older check can still overtake the subscription.
    */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();
