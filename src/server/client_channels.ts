@@ -48,7 +48,7 @@ interface Wish {
   info?: unknown;
   /** Whether `info` was defined when the subscription was last updated. */
   hadInfo: boolean;
-  /** Set while the latest subscribe request waits for `authorize`. Resolves when it is granted or refused. */
+  /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
@@ -298,14 +298,12 @@ export class ClientChannels {
     // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel.
     // The `presence` permission is therefore checked even if a later request does not ask for presence.
     wish.presence ||= presence;
-    const pause = this.#leaves?.pauseFor(channel);
-    if (pause !== undefined) await pause;
     wish.decision = Promise.withResolvers();
     const undo = (): void => {
       if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
     };
     try {
-      await this.#enter(channel, wish, undo);
+      await this.#enter(channel, wish, undo, this.#leaves?.pauseFor(channel));
     } catch (thrown) {
       undo();
       throw thrown;
@@ -318,10 +316,14 @@ export class ClientChannels {
     return wish;
   }
 
-  /** Checks the client's rights, and then subscribes it. For `onRefused`, see `ClientRights.check`. */
-  async #enter(channel: string, wish: Wish, onRefused: OnRefused): Promise<void> {
+  /**
+   * Waits for `pause`, checks the client's rights, and then subscribes the client. For `onRefused`, see
+   * `ClientRights.check`.
+   */
+  async #enter(channel: string, wish: Wish, onRefused: OnRefused, pause?: Promise<void>): Promise<void> {
     const { presence, decision } = wish;
     try {
+      if (pause !== undefined) await pause;
       wish.info = (await this.#rights.check("subscribe", channel, onRefused)).info;
       if (presence) {
         await this.#rights.check("presence", channel, onRefused);
@@ -373,6 +375,12 @@ export class ClientChannels {
     for (const wishes of [earlier, added]) {
       await this.#paced(wishes, ([channel, wish]) => this.#enterOrRevoke(channel, wish));
     }
+    // Forgets the channels that exceeded the limit. Otherwise, a later renewal would subscribe the client to them,
+    // even if its identity no longer lists them. If the client has asked too, its request cleans up after itself.
+    for (const [channel, wish] of added) {
+      if (wish.requests > 0 || !this.#isWanted(channel, wish)) continue;
+      if (!this.#serving.channels.isSubscribed(this.#connectionId, channel)) this.#subscribed.delete(channel);
+    }
   }
 
   async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
@@ -400,9 +408,9 @@ export class ClientChannels {
    * Checks the client's right to publish. Concurrent publications to one channel share one check, because
    * separate checks could finish out of order and reorder the publications.
    *
-   * If the client is also subscribing to the channel, the check waits until `authorize` has decided on the
+   * If the client is also subscribing to the channel, a new check waits until `authorize` has decided on the
    * subscription. Otherwise, a publication could overtake the subscription, and the client would not receive
-   * its own message.
+   * its own message. A publication that shares an older check can still overtake the subscription.
    */
   #checkPublishing(channel: string): Promise<unknown> {
     const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();

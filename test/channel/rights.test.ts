@@ -151,6 +151,19 @@ describe("a client", () => {
     expect(it.sink.received).toEqual(received);
   });
 
+  test("a publication and a member list do not overtake subscribe requests that are throttled", async () => {
+    await using it = await world(() => true);
+    for (let leaves = 0; leaves < 10; leaves++) {
+      await it.sim.settle(it.channels.subscribe("room:1"));
+      await it.request(TOPIC.unsubscribe, "room:1");
+    }
+    void it.request(TOPIC.subscribe, { channel: "room:1" });
+    const published = it.request(TOPIC.publish, encodePublish("room:1", "1"));
+    void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
+    const [list] = await it.sim.settle(Promise.all([it.request(TOPIC.members, "room:1"), published]));
+    expect([it.sink.received.includes("1"), list.includes("alice")]).toEqual([true, true]);
+  });
+
   // The SDK sends the second subscribe request when the application adds its first `join` listener.
   test("a member list does not overtake an earlier request for presence events, so that no `join` is lost", async () => {
     await using it = await world(({ action }) =>
@@ -332,14 +345,20 @@ describe("new credentials", () => {
     expect(await it.members("secret")).toEqual([]);
   });
 
-  test("renewed credentials can replace one channel with another even if the client is at its channel limit", async () => {
-    await using it = await world(({ identity, name }) => identity.channels === undefined || name !== "0");
-    await it.sim.settle(
-      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
-    );
-    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
-    expect(await it.members("new")).toEqual(["alice"]);
-  });
+  test.each([1, 2])(
+    "%i concurrent renewals can replace one channel with another even if the client is at its channel limit",
+    async (length) => {
+      await using it: World = await world(({ identity, name }) =>
+        identity.channels === undefined || name !== "0" || sleep(it.node.clock, 100).then(() => false)
+      );
+      await it.sim.settle(
+        Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+      );
+      const renew = (): Promise<void> => it.channels.renewed(copyIdentity({ channels: { new: {} } }));
+      await it.sim.settle(Promise.all(Array.from({ length }, renew)));
+      expect(await it.members("new")).toEqual(["alice"]);
+    },
+  );
 
   test("a node logs an error if renewed credentials list a channel that exceeds the client's channel limit", async () => {
     await using it = await world(() => true);
@@ -349,6 +368,17 @@ describe("new credentials", () => {
     await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
     expect(await it.members("new")).toEqual([]);
     expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
+  });
+
+  test("a channel that exceeded the client's limit is not subscribed later, when no credentials list it", async () => {
+    await using it = await world(() => true);
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { old: {} } })));
+    await it.request(TOPIC.unsubscribe, "0");
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
+    expect([await it.members("old"), await it.members("new")]).toEqual([[], ["alice"]]);
   });
 
   test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
