@@ -367,6 +367,12 @@ export class ClientChannels {
    * reconnects and subscribes again. The SDK would not retry if only the subscription were ended.
    */
   async renewed(identity: IdentityCopy, removed: Iterable<string> = []): Promise<void> {
+    // An earlier identity may have listed a channel that the client never entered, for example because of its
+    // limit. Unless the new identity lists that channel too, nobody wants the subscription any more.
+    for (const [channel, { requests }] of this.#subscribed) {
+      if (requests > 0 || Object.hasOwn(identity.channels ?? {}, channel)) continue;
+      if (!this.#serving.channels.isSubscribed(this.#connectionId, channel)) this.#subscribed.delete(channel);
+    }
     const earlier = [...this.#subscribed];
     const added = this.#rights.renew(identity, removed).filter((channel) => !this.#subscribed.has(channel))
       .map((channel) => [channel, this.#wishFor(channel)] as const);
@@ -374,12 +380,6 @@ export class ClientChannels {
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
       await this.#paced(wishes, ([channel, wish]) => this.#enterOrRevoke(channel, wish));
-    }
-    // Forgets the channels that exceeded the limit. Otherwise, a later renewal would subscribe the client to them,
-    // even if its identity no longer lists them. If the client has asked too, its request cleans up after itself.
-    for (const [channel, wish] of added) {
-      if (wish.requests > 0 || !this.#isWanted(channel, wish)) continue;
-      if (!this.#serving.channels.isSubscribed(this.#connectionId, channel)) this.#subscribed.delete(channel);
     }
   }
 

@@ -381,6 +381,18 @@ describe("new credentials", () => {
     expect([await it.members("old"), await it.members("new")]).toEqual([[], ["alice"]]);
   });
 
+  test("a channel that exceeded the client's limit is subscribed by a later renewal that still lists it", async () => {
+    await using it = await world(() => true);
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    const identity = copyIdentity({ channels: { new: {} } });
+    await it.sim.settle(it.channels.renewed(identity));
+    await it.request(TOPIC.unsubscribe, "0");
+    await it.sim.settle(it.channels.renewed(identity));
+    expect(await it.members("new")).toEqual(["alice"]);
+  });
+
   test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
