@@ -16,7 +16,9 @@ type Blocked =
   /** The known owner does not have the connection or cannot be reached. The flow waits for a new route. */
   | "route"
   /** The client reads too slowly. The flow waits until the client's node accepts more messages. */
-  | "writable";
+  | "writable"
+  /** The route has just changed. The flow waits for `Flows.resume()`. */
+  | "rerouted";
 
 /**
  * This node's pending calls to one connection. A flow keeps them in order:
@@ -212,6 +214,7 @@ export class Flows {
    * connection, was queued or has ended.
    */
   #place(call: Call): PeerCalls | undefined {
+    this.resume(call.connectionId);
     call.order = this.#order++;
     const known = this.#flows.get(call.connectionId);
     const route = known?.waits === true ? undefined : this.#directory.lookup(call.connectionId);
@@ -452,8 +455,16 @@ export class Flows {
 
   #routeChanged(connectionId: string): void {
     const flow = this.#flows.get(connectionId);
+    if (flow?.blocked === undefined) return;
     // Waits until the connection's registration is complete, because its socket may unregister it during `send()`.
-    if (flow?.blocked !== undefined) queueMicrotask(() => this.#unblock(flow));
+    flow.blocked = "rerouted";
+    queueMicrotask(() => this.resume(connectionId));
+  }
+
+  /** If the route to a connection has just changed, sends its waiting calls now instead of in a microtask. */
+  resume(connectionId: string): void {
+    const flow = this.#flows.get(connectionId);
+    if (flow?.blocked === "rerouted") this.#unblock(flow);
   }
 
   #unblock(flow: Flow): void {

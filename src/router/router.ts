@@ -208,6 +208,7 @@ export class ClusterRouter implements LinkService {
     checkTimeout(timeoutMs);
     const expiresAt = this.#clock.now() + timeoutMs;
     let denied: number | undefined;
+    this.#flows.resume(connectionId);
     for (;;) {
       const route = this.#directory.lookup(connectionId) ?? await this.#directory.resolve(connectionId);
       // A shutdown ends the lookup without a result, even if the connection exists.

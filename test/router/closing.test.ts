@@ -18,6 +18,15 @@ describe("closeConnection", () => {
     expect(alice.closedWith).toEqual({ code: 1000, reason: "" });
   });
 
+  test("closeConnection() first sends the messages that waited for a connection that has just registered", async () => {
+    const cluster = new FakeCluster(2);
+    const a = cluster.node(0);
+    const message = a.router.routeMessage("alice", "bye");
+    const alice = a.connect("alice");
+    expect(await cluster.run(a.router.closeConnection("alice", 1000, ""))).toBe(true);
+    expect([await cluster.run(message), alice.received]).toEqual([true, ["bye"]]);
+  });
+
   test("closeConnection() still closes a connection that moves to another node while the request is in flight", async () => {
     const cluster = new FakeCluster(3);
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];

@@ -16,6 +16,28 @@ describe("a message to one connection", () => {
     expect(await routed).toBe(true);
   });
 
+  test("a message to a connection that has just registered is delivered synchronously, after those that waited", async () => {
+    const cluster = new FakeCluster(2);
+    const a = cluster.node(0);
+    void a.router.routeMessage("alice", "early");
+    const sink = a.connect("alice");
+    const routed = a.router.routeMessage("alice", "welcome");
+    expect(sink.received).toEqual(["early", "welcome"]);
+    expect(await cluster.run(routed)).toBe(true);
+  });
+
+  test("a lookup that has just failed does not end a message to a connection that has registered since", async () => {
+    const cluster = new FakeCluster(1);
+    const a = cluster.node(0);
+    for (let microtasks = 0; microtasks < 4; microtasks++) {
+      const id = `client-${microtasks}`;
+      void a.router.routeMessage(id, "early");
+      for (let count = 0; count < microtasks; count++) await Promise.resolve();
+      a.connect(id);
+      expect(await cluster.run(a.router.routeMessage(id, "welcome"))).toBe(true);
+    }
+  });
+
   test("a message reaches a connection of another node as text or binary", async () => {
     const cluster = new FakeCluster(2);
     const [a, b] = [cluster.node(0), cluster.node(1)];
