@@ -146,9 +146,16 @@ export class RedisRecords implements Records {
     const { createClient } = await loadRedis();
     const socket = await singleUseSocket(url, signal);
     signal.throwIfAborted();
-    // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
-    // messages again.
-    this.#client = createClient({ url, disableOfflineQueue: true, socket }) as Client;
+    this.#client = createClient({
+      url,
+      socket,
+      // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
+      // messages again.
+      disableOfflineQueue: true,
+      // After a maintenance notice of Redis Cloud, node-redis would open a second connection with the same `socket`.
+      // If that failed, an unhandled rejection would end the process.
+      maintNotifications: "disabled",
+    }) as Client;
     await this.#client.on("error", lost).connect();
     signal.throwIfAborted();
     this.#timer?.cancel();

@@ -1,3 +1,4 @@
+import { type AddressInfo, connect, createServer } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { loadRedis } from "../../../src/lib/redis.ts";
 import { type Clock, systemClock } from "../../../src/lib/clock.ts";
@@ -98,6 +99,28 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
       for (const key of await raw(["KEYS", "*"]) as string[]) expect(key).toMatch(/^flotilla:[0-9a-f]{32}$/);
       one.close();
       two.close();
+    },
+    START_MS,
+  );
+
+  test(
+    "a node does not ask Redis for maintenance notices, because node-redis can crash when it follows them",
+    async () => {
+      let sent = "";
+      const proxy = createServer((socket) => {
+        const toRedis = connect(Number(new URL(redis.url).port), "127.0.0.1").on("error", () => {});
+        socket.on("error", () => {}).on("close", () => toRedis.destroy()).on(
+          "data",
+          (bytes) => sent += bytes,
+        );
+        socket.pipe(toRedis).pipe(socket);
+      });
+      await new Promise<void>((listening) => proxy.listen(0, "127.0.0.1", listening));
+      const records = recordsAt(`redis://127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+      await insist(() => records.read(CLUSTER, 10));
+      records.close();
+      proxy.close();
+      expect([sent.includes("EVAL"), sent.includes("MAINT_NOTIFICATIONS")]).toEqual([true, false]);
     },
     START_MS,
   );
