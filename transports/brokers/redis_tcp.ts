@@ -70,6 +70,8 @@ export async function openRedisTcp(
     signal.throwIfAborted();
     await Promise.all([publisher.connect(), subscriber.connect()]);
     await refuseReplica();
+    // On a closed client, `subscribe()` never settles.
+    signal.throwIfAborted();
     const received = (message: Buffer, channel: Buffer): void => events.message(channel.toString(), message);
     await subscriber.subscribe([...channels], received, true);
     signal.throwIfAborted();

@@ -66,6 +66,19 @@ test("a node reports the reason if Redis refuses the connection before the node 
   server.close();
 });
 
+test("an attempt to connect to Redis ends if a proxy accepts the connection and then closes it", async () => {
+  const server = createServer((socket) => socket.on("error", () => {}).once("data", () => socket.destroy()));
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const caller = new AbortController();
+  const broker = redisBroker(`redis://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const opening = broker.open(["x:y"], { message() {}, lost: () => caller.abort() }, caller.signal);
+  try {
+    await within("the attempt to end", opening.catch(() => undefined), 10_000);
+  } finally {
+    server.close();
+  }
+}, PATIENCE_MS);
+
 test("a TLS handshake with Redis that gets no answer is aborted when the node stops", async () => {
   const caller = new AbortController();
   let connections = 0;
