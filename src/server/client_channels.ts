@@ -367,15 +367,20 @@ export class ClientChannels {
    * reconnects and subscribes again. The SDK would not retry if only the subscription were ended.
    */
   async renewed(identity: IdentityCopy, removed: Iterable<string> = []): Promise<void> {
-    // An earlier identity may have listed a channel that the client never entered, for example because of its
-    // limit. Unless the new identity lists that channel too, nobody wants the subscription any more.
-    for (const [channel, { requests }] of this.#subscribed) {
-      if (requests > 0 || Object.hasOwn(identity.channels ?? {}, channel)) continue;
-      if (!this.#serving.channels.isSubscribed(this.#connectionId, channel)) this.#subscribed.delete(channel);
+    const earlier: [string, Wish][] = [], added: [string, Wish][] = [];
+    for (const [channel, wish] of this.#subscribed) {
+      if (wish.requests > 0 || this.#serving.channels.isSubscribed(this.#connectionId, channel)) {
+        earlier.push([channel, wish]);
+        continue;
+      }
+      // An earlier identity listed this channel, but the client has not entered it, for example because of
+      // `connectionChannelsMax`.
+      if (Object.hasOwn(identity.channels ?? {}, channel)) added.push([channel, wish]);
+      else this.#subscribed.delete(channel);
     }
-    const earlier = [...this.#subscribed];
-    const added = this.#rights.renew(identity, removed).filter((channel) => !this.#subscribed.has(channel))
-      .map((channel) => [channel, this.#wishFor(channel)] as const);
+    for (const channel of this.#rights.renew(identity, removed)) {
+      if (!this.#subscribed.has(channel)) added.push([channel, this.#wishFor(channel)]);
+    }
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {

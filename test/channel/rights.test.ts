@@ -393,6 +393,18 @@ describe("new credentials", () => {
     expect(await it.members("new")).toEqual(["alice"]);
   });
 
+  test("a channel that exceeded the client's limit is subscribed by the renewal that revokes another channel", async () => {
+    await using it: World = await world(({ identity, name }) =>
+      identity.tags === undefined || name !== "0" || sleep(it.node.clock, 100).then(() => false)
+    );
+    await it.sim.settle(
+      Promise.all(Array.from({ length: 1_000 }, (_, index) => it.channels.subscribe(`${index}`))),
+    );
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} } })));
+    await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { new: {} }, tags: {} })));
+    expect(await it.members("new")).toEqual(["alice"]);
+  });
+
   test("a client cannot use another user's credentials to postpone the expiry of its connection", async () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
