@@ -6,6 +6,9 @@ import { FlotillaError, reasonOf } from "./errors.ts";
 import { withoutBrackets } from "./loopback.ts";
 import type { TlsFiles } from "./tls_files.ts";
 
+/** The idle time before TCP sends a keepalive probe, as in node-redis. Firewalls drop idle connections. */
+const KEEPALIVE_MS = 30_000;
+
 /** A certificate, its private key and an optional CA certificate, in PEM format. */
 export interface Certificate {
   readonly cert: string;
@@ -71,6 +74,9 @@ function connectTcp(host: string, port: number, signal: AbortSignal): Promise<So
       socket.destroy();
       reject(signal.reason);
     }, { once: true });
-    socket.on("error", reject).once("connect", () => resolve(socket.setNoDelay(true)));
+    socket.on("error", reject).once("connect", () => {
+      // `tls.connect()` does not apply such options to a socket that it is given.
+      resolve(socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS));
+    });
   });
 }

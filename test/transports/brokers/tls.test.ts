@@ -1,8 +1,9 @@
 /** Tests how a node begins a TLS connection to a broker. */
 import type { Buffer } from "node:buffer";
-import { type AddressInfo, createServer, type Server } from "node:net";
+import { type AddressInfo, createServer, type Server, Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, test } from "bun:test";
+import { singleUseSocket } from "../../../src/lib/redis.ts";
 import type { Broker } from "../../../transports/brokers/contract.ts";
 import { rabbitMqBroker } from "../../../transports/brokers/rabbitmq.ts";
 import { redisBroker } from "../../../transports/brokers/redis.ts";
@@ -56,4 +57,26 @@ describe.each([
     });
     expect(await failureAt(server, "127.0.0.1")).toMatch(/certificate/);
   });
+});
+
+// node-redis enables TCP keepalive only for the connections that it opens itself. Only Deno needs a prepared one.
+test("a TCP connection that is prepared for Redis has keepalive, so that a firewall does not drop it when idle", async () => {
+  const server = createServer((socket) => socket.on("error", () => {}).resume());
+  await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
+  const { setKeepAlive } = Socket.prototype;
+  const keptAlive = new Set<unknown>();
+  Socket.prototype.setKeepAlive = function (isOn, delayMs) {
+    if (isOn === true) keptAlive.add(this);
+    return setKeepAlive.call(this, isOn, delayMs);
+  };
+  const attempt = new AbortController();
+  try {
+    const url = `rediss://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const options = await singleUseSocket(url, attempt.signal);
+    expect("socket" in options && keptAlive.has(options.socket)).toBe("Deno" in globalThis);
+  } finally {
+    Socket.prototype.setKeepAlive = setKeepAlive;
+    attempt.abort();
+    server.close();
+  }
 });
