@@ -10,6 +10,8 @@ import { dial } from "../../src/lib/dial.ts";
 import { addressesOf } from "../../src/lib/dns.ts";
 import { askDns } from "../../src/lib/dns_node.ts";
 import { reasonOf } from "../../src/lib/errors.ts";
+import { silentLogger } from "../../src/lib/logger.ts";
+import { RedisRecords } from "../../src/raft/witness/redis_records.ts";
 import { until } from "../support/until.ts";
 
 const NO_SUCH_NAME = 3;
@@ -122,4 +124,12 @@ test("dial() does not fall back to the system's lookup if the DNS server does no
   });
   // On Deno, `dial()` always uses the system resolver, so it never queries this test's DNS server.
   if (!("Deno" in globalThis)) expect(reason).toContain("the DNS does not answer");
+});
+
+test("a node waits for the DNS server before the system looks up the Redis server used as witness", async () => {
+  // On Deno, a node always uses the system resolver.
+  if ("Deno" in globalThis) return;
+  const url = "redis://silent.example.com.";
+  const records = new RedisRecords({ url, clusterName: "x", clock: systemClock, logger: silentLogger });
+  await until("the question", () => asked.includes("silent.example.com")).finally(() => records.close());
 });

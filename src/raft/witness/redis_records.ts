@@ -5,6 +5,7 @@
 import { hex, utf8 } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { derivedNameKey } from "../../lib/derived_bits.ts";
+import { awaitDns } from "../../lib/dns.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { loadRedis, type RedisModule, singleUseSocket } from "../../lib/redis.ts";
@@ -144,6 +145,7 @@ export class RedisRecords implements Records {
   async #connect(signal: AbortSignal, lost: (thrown: unknown) => void): Promise<void> {
     const { url, logger } = this.#options;
     const { createClient } = await loadRedis();
+    await awaitDns(new URL(url).hostname, signal);
     const socket = await singleUseSocket(url, signal);
     signal.throwIfAborted();
     this.#client = createClient({
