@@ -65,9 +65,9 @@ test("a TCP connection that is prepared for Redis has keepalive, so that a firew
   await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
   const { setKeepAlive } = Socket.prototype;
   const keptAlive = new Set<unknown>();
-  Socket.prototype.setKeepAlive = function (isOn, delayMs) {
+  Socket.prototype.setKeepAlive = function (this: Socket, isOn: unknown) {
     if (isOn === true) keptAlive.add(this);
-    return setKeepAlive.call(this, isOn, delayMs);
+    return this;
   };
   const attempt = new AbortController();
   try {
