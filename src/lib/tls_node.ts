@@ -56,14 +56,19 @@ export async function prepareTls(
   signal: AbortSignal,
 ): Promise<{ readonly servername?: string; readonly socket?: Socket }> {
   const host = withoutBrackets(hostname);
+  const servername = serverNameOf(host);
   return {
-    // Node sends no server name by default, but proxies route by it. The name must not be an IP address (RFC
-    // 6066, section 3).
-    ...isIP(host) === 0 ? { servername: host } : {},
+    // Node sends no server name by default, but proxies route by it.
+    ...servername === undefined ? {} : { servername },
     // Deno (2.9.6) never frees a TLS socket whose TCP connection did not open, and a node keeps dialling dead
     // peers and brokers.
     ..."Deno" in globalThis ? { socket: await connectTcp(host, port, signal) } : {},
   };
+}
+
+/** Returns the server name for a TLS handshake. It must not be an IP address or end in a dot (RFC 6066, section 3). */
+export function serverNameOf(host: string): string | undefined {
+  return isIP(host) === 0 ? host.replace(/\.$/, "") : undefined;
 }
 
 function connectTcp(host: string, port: number, signal: AbortSignal): Promise<Socket> {

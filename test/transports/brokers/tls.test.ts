@@ -4,6 +4,7 @@ import { type AddressInfo, createServer, type Server, Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, test } from "bun:test";
 import { singleUseSocket } from "../../../src/lib/redis.ts";
+import { serverNameOf } from "../../../src/lib/tls_node.ts";
 import type { Broker } from "../../../transports/brokers/contract.ts";
 import { rabbitMqBroker } from "../../../transports/brokers/rabbitmq.ts";
 import { redisBroker } from "../../../transports/brokers/redis.ts";
@@ -57,6 +58,10 @@ describe.each([
     });
     expect(await failureAt(server, "127.0.0.1")).toMatch(/certificate/);
   });
+});
+
+test("the server name has no trailing dot, because proxies that are written in Go would refuse the handshake", () => {
+  expect(serverNameOf("redis.example.com.")).toBe("redis.example.com");
 });
 
 // node-redis enables TCP keepalive only for the connections that it opens itself. Only Deno needs a prepared one.
