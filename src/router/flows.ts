@@ -214,7 +214,6 @@ export class Flows {
    * connection, was queued or has ended.
    */
   #place(call: Call): PeerCalls | undefined {
-    this.resume(call.connectionId);
     call.order = this.#order++;
     const known = this.#flows.get(call.connectionId);
     const route = known?.waits === true ? undefined : this.#directory.lookup(call.connectionId);
@@ -234,6 +233,7 @@ export class Flows {
     flow.open++;
     call.state = "waiting";
     flow.queue(call);
+    this.resume(call.connectionId);
     return undefined;
   }
 

@@ -26,6 +26,16 @@ describe("a message to one connection", () => {
     expect(await cluster.run(routed)).toBe(true);
   });
 
+  test("a message that a new socket causes during send() does not overtake an earlier message", async () => {
+    const cluster = new FakeCluster(2);
+    const a = cluster.node(0);
+    void a.router.routeMessage("alice", "1");
+    const sink = a.connect("alice");
+    sink.onReceived = (data) => void (data === "1" && a.router.routeMessage("alice", "3"));
+    await cluster.run(a.router.routeMessage("alice", "2"));
+    expect(sink.received).toEqual(["1", "2", "3"]);
+  });
+
   test("a lookup that has just failed does not end a message to a connection that has registered since", async () => {
     const cluster = new FakeCluster(1);
     const a = cluster.node(0);
