@@ -122,7 +122,7 @@ export interface NodeView {
   readonly quality: number;
   /** The number of connections that the node has, as far as this node knows. */
   readonly connections: number;
-  /** Where clients reach the node: `ws://host:port`. Null if it is unknown. */
+  /** Where clients reach the node: `ws://host:port`. Null if it is unknown, or if the node has `publicUrl: null`. */
   readonly publicUrl: string | null;
   /**
    * True if the node accepts no clients. This applies to drained nodes, leaving nodes, witnesses and guests.
