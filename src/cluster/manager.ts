@@ -526,7 +526,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   /**
    * Returns the nodeId of the node that should get the next client, possibly this node. Returns undefined
-   * while no node can take clients. See `rankTargets()`.
+   * while no node can take clients. The result may be a node with `publicUrl: null`. See `rankTargets()`.
    */
   getOptimalNode(weights?: Partial<RankWeights>): string | undefined {
     return this.#overview.optimalNode(weights);
