@@ -6,6 +6,9 @@ import { FlotillaError, reasonOf } from "./errors.ts";
 import { withoutBrackets } from "./loopback.ts";
 import type { TlsFiles } from "./tls_files.ts";
 
+/** The idle time before TCP sends a keepalive probe, as in node-redis. Firewalls drop idle connections. */
+const KEEPALIVE_MS = 30_000;
+
 /** A certificate, its private key and an optional CA certificate, in PEM format. */
 export interface Certificate {
   readonly cert: string;
@@ -53,14 +56,19 @@ export async function prepareTls(
   signal: AbortSignal,
 ): Promise<{ readonly servername?: string; readonly socket?: Socket }> {
   const host = withoutBrackets(hostname);
+  const servername = serverNameOf(host);
   return {
-    // Node sends no server name by default, but proxies route by it. The name must not be an IP address (RFC
-    // 6066, section 3).
-    ...isIP(host) === 0 ? { servername: host } : {},
+    // Node sends no server name by default, but proxies route by it.
+    ...servername === undefined ? {} : { servername },
     // Deno (2.9.6) never frees a TLS socket whose TCP connection did not open, and a node keeps dialling dead
     // peers and brokers.
     ..."Deno" in globalThis ? { socket: await connectTcp(host, port, signal) } : {},
   };
+}
+
+/** Returns the server name for a TLS handshake. It must not be an IP address or end in a dot (RFC 6066, section 3). */
+export function serverNameOf(host: string): string | undefined {
+  return isIP(host) === 0 ? host.replace(/\.$/, "") : undefined;
 }
 
 function connectTcp(host: string, port: number, signal: AbortSignal): Promise<Socket> {
@@ -71,6 +79,9 @@ function connectTcp(host: string, port: number, signal: AbortSignal): Promise<So
       socket.destroy();
       reject(signal.reason);
     }, { once: true });
-    socket.on("error", reject).once("connect", () => resolve(socket.setNoDelay(true)));
+    socket.on("error", reject).once("connect", () => {
+      // `tls.connect()` does not apply such options to a socket that it is given.
+      resolve(socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS));
+    });
   });
 }

@@ -5,6 +5,7 @@
 import { hex, utf8 } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { derivedNameKey } from "../../lib/derived_bits.ts";
+import { awaitDns } from "../../lib/dns.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { loadRedis, type RedisModule, singleUseSocket } from "../../lib/redis.ts";
@@ -144,11 +145,19 @@ export class RedisRecords implements Records {
   async #connect(signal: AbortSignal, lost: (thrown: unknown) => void): Promise<void> {
     const { url, logger } = this.#options;
     const { createClient } = await loadRedis();
+    await awaitDns(new URL(url).hostname, signal);
     const socket = await singleUseSocket(url, signal);
     signal.throwIfAborted();
-    // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
-    // messages again.
-    this.#client = createClient({ url, disableOfflineQueue: true, socket }) as Client;
+    this.#client = createClient({
+      url,
+      socket,
+      // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
+      // messages again.
+      disableOfflineQueue: true,
+      // After a maintenance notice of Redis Cloud, node-redis would open a second connection with the same `socket`.
+      // If that failed, an unhandled rejection would end the process.
+      maintNotifications: "disabled",
+    }) as Client;
     await this.#client.on("error", lost).connect();
     signal.throwIfAborted();
     this.#timer?.cancel();
