@@ -78,7 +78,7 @@ export class Client implements FlotillaClient {
     try {
       const connection = await this.#connect(signal);
       this.#use(connection);
-      this.#unsubscribe = onNetworkChange(() => this.#networkChanged());
+      this.#unsubscribe = onNetworkChange(() => this.#networkChanged(), () => this.#frozen());
       // Uses a timer, because a microtask could emit events before the caller of `connect()` has added its
       // listeners.
       this.#settings.clock.timer(SUBSCRIBE_MS, () => this.#start(connection));
@@ -424,6 +424,12 @@ export class Client implements FlotillaClient {
       if (this.#dialler.isAnyHomeReachable) void this.#try();
     } else if (isReachable(this.#connection.url)) this.#connection.check();
     else this.#connection.drop("this machine is offline");
+  }
+
+  /** Closes the socket of a frozen page. `#networkChanged()` reconnects when the page resumes. */
+  #frozen(): void {
+    if (this.#connection === undefined) this.#stopTrying();
+    else this.#connection.drop("the browser has frozen the page");
   }
 
   // --- The end ---

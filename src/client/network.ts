@@ -1,14 +1,21 @@
-/** Finds out whether this machine is online. Outside browsers, the machine is always assumed to be online. */
+/**
+ * Finds out whether this machine is online, and when the browser freezes the page. Outside browsers, the machine
+ * is always assumed to be online.
+ */
 import type { Unsubscribe } from "../lib/events.ts";
 import { isLoopback } from "../lib/loopback.ts";
 
 /** `visibilitychange` means that the user has left the page or come back to it. */
 const EVENTS = ["online", "offline", "visibilitychange"] as const;
 
-interface Browser {
+interface Target {
+  addEventListener?(type: string, listener: () => void): void;
+  removeEventListener?(type: string, listener: () => void): void;
+}
+
+interface Browser extends Target {
   readonly navigator?: { readonly onLine?: boolean };
-  addEventListener?(type: typeof EVENTS[number], listener: () => void): void;
-  removeEventListener?(type: typeof EVENTS[number], listener: () => void): void;
+  readonly document?: Target;
 }
 
 const browser = globalThis as Browser;
@@ -19,13 +26,19 @@ export function isReachable({ hostname }: URL): boolean {
 }
 
 /**
- * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown or hidden,
- * because the machine may sleep or switch networks while the page is hidden.
+ * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown, hidden or
+ * resumed, because the machine may sleep or switch networks while the page is hidden.
+ *
+ * Calls `frozen` when Chromium freezes a background tab, or a page that it keeps for the back button. Chromium
+ * leaves the sockets of a frozen page open and answers their pings, but discards their messages.
  */
-export function onNetworkChange(changed: () => void): Unsubscribe {
+export function onNetworkChange(changed: () => void, frozen: () => void): Unsubscribe {
   if (browser.navigator?.onLine === undefined || browser.addEventListener === undefined) return () => {};
-  for (const event of EVENTS) browser.addEventListener(event, changed);
-  return () => {
-    for (const event of EVENTS) browser.removeEventListener?.(event, changed);
+  const each = (method: keyof Target): void => {
+    for (const event of EVENTS) browser[method]?.(event, changed);
+    browser.document?.[method]?.("freeze", frozen);
+    browser.document?.[method]?.("resume", changed);
   };
+  each("addEventListener");
+  return () => each("removeEventListener");
 }

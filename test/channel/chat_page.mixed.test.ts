@@ -5,6 +5,7 @@ import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from 
 import { type Child, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
 import { commandFor, ROOT, RUNTIMES } from "../support/runtimes.ts";
+import { until } from "../support/until.ts";
 
 const PATIENCE_MS = 60_000;
 
@@ -185,6 +186,23 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     },
     PATIENCE_MS,
   );
+
+  test("a user who goes to another page is disconnected, and returns with the back button", async () => {
+    const fay = await signIn("fay", urls[1]);
+    await fay.page.evaluate("globalThis.isCached = true");
+    await fay.page.goto(`${urls[1]}/me`);
+    const isNameFree = async (): Promise<boolean> =>
+      (await fetch(`${urls[1]}/sign-in/fay`, { method: "POST" })).ok;
+    await until("Fay has no connection", isNameFree);
+    await fay.page.goBack({ waitUntil: "commit" });
+    expect(await fay.page.evaluate("globalThis.isCached")).toBe(true);
+    await fay.page.evaluate(`{
+      document.querySelector("#write input").value = "back again";
+      document.querySelector("#write").requestSubmit();
+    }`);
+    await shows(bob, "back again");
+    await fay.page.context().close();
+  }, PATIENCE_MS);
 
   test(
     "a user whose server is killed reconnects without leaving the room, and a message to that server is not confirmed",

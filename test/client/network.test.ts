@@ -9,15 +9,18 @@ import { until } from "../support/until.ts";
 import { FakeNode, type FakeSocket, welcome } from "./fake_node.ts";
 
 /** The globals of a browser that the SDK uses. */
-const NAMES = ["navigator", "addEventListener", "removeEventListener"] as const;
+const NAMES = ["navigator", "document", "addEventListener", "removeEventListener"] as const;
 
 let before: [string, PropertyDescriptor | undefined][];
 let window: EventTarget;
+let document: EventTarget;
 beforeEach(() => {
   before = NAMES.map((name) => [name, Object.getOwnPropertyDescriptor(globalThis, name)]);
   window = new EventTarget();
+  document = new EventTarget();
   define({
     navigator: { onLine: true },
+    document,
     addEventListener: window.addEventListener.bind(window),
     removeEventListener: window.removeEventListener.bind(window),
   });
@@ -44,6 +47,33 @@ async function connectTo(url: string): Promise<{ node: FakeNode; client: Flotill
   const node = new FakeNode();
   return { node, client: await connect(url, { WebSocket: node.WebSocket, reconnectDelayMs: 1 }) };
 }
+
+describe("when the browser freezes the page", () => {
+  test("a client disconnects, and reconnects as soon as the page resumes", async () => {
+    const clock = new SimClock();
+    await using client = await new FakeNode().connect({ clock, reconnect: true });
+    await clock.advance(10);
+    document.dispatchEvent(new Event("freeze"));
+    await until("the socket is dropped", () => !client.connected);
+    document.dispatchEvent(new Event("resume"));
+    await until("it is back", () => client.connected);
+  });
+
+  test("a client abandons its attempt to reconnect", async () => {
+    const clock = new SimClock();
+    const node: FakeNode = new FakeNode((socket) =>
+      node.sockets.length === 2 ? socket.open() : welcome(socket)
+    );
+    await using client = await node.connect({ clock, reconnect: true });
+    await clock.advance(10);
+    client.reconnect();
+    await clock.advance(10);
+    document.dispatchEvent(new Event("freeze"));
+    expect(node.sockets[1]?.closedWith?.code).toBe(1000);
+    document.dispatchEvent(new Event("resume"));
+    await until("it is back", () => client.connected);
+  });
+});
 
 describe("when the browser goes offline", () => {
   test("a client disconnects from a remote node, and reconnects once the browser is back online", async () => {

@@ -38,6 +38,8 @@ export async function openBrowser(): Promise<TestBrowser> {
   const browser = await chromium.launch({
     executablePath: process.env["CHROMIUM_PATH"] ?? installedChromium(),
     args: [...ARGS],
+    // The browsers of users have this cache.
+    ignoreDefaultArgs: ["--disable-back-forward-cache"],
     timeout: START_MS_MAX,
   });
   return {
