@@ -20,8 +20,8 @@ export type { AdapterCluster, SocketIoNamespace };
 const factories = new WeakMap<AdapterCluster, (namespace: SocketIoNamespace) => ClusterAdapter>();
 
 /**
- * Creates an adapter for Socket.IO 4. All servers whose adapter uses the same cluster work as one. Several servers
- * in one process can share a node. Nodes without Socket.IO get no events.
+ * Creates an adapter for Socket.IO 4.3 or newer. All servers whose adapter uses the same cluster work as one.
+ * Several servers in one process can share a node. Nodes without Socket.IO get no events.
  *
  * @param cluster What `createCluster()` has returned. It can be started before or after this call.
  * @returns The value for the option `adapter` of a Socket.IO server, and for its method `adapter()`.
