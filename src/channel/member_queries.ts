@@ -105,9 +105,11 @@ export class MemberQueries {
     const readInTurn = (slots: Slots, nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       const deadline = this.#clock.now() + SLOT_WAIT_MS_MAX;
       return slots.run(nodeId, cursor.characters, async () => {
-        const isFull = cursor !== FIRST_PAGE && this.#heldMembers - held >= HELD_MEMBERS_MAX;
         // Does not throw, because the newer queries in the queue would then fail, too.
-        if (isFull || this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
+        if (this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
+        if (cursor !== FIRST_PAGE && this.#heldMembers - held >= HELD_MEMBERS_MAX) {
+          refusals.push(refusal(`other unfinished lists already hold ${this.#heldMembers - held} members`));
+        }
         let next = await readPage(nodeId, cursor);
         // Keeps the slots while they suffice, so that few long lists are incomplete in memory.
         while (next !== null && next.characters <= cursor.characters) next = await readPage(nodeId, next);
@@ -158,6 +160,9 @@ export class MemberQueries {
 }
 
 function overloaded(nodeId: string): FlotillaError {
-  const why = `too many queries are waiting for node ${shown(nodeId)}`;
+  return refusal(`too many queries are waiting for node ${shown(nodeId)}`);
+}
+
+function refusal(why: string): FlotillaError {
   return new FlotillaError("backpressure", `cannot list the members: ${why}; try again later`);
 }

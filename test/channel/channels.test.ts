@@ -672,17 +672,22 @@ describe("members", () => {
       { nodesOf: () => ["fast", "slow"] } as never,
       { call } as never,
     );
-    const codes: Promise<string>[] = [];
+    const outcomes: Promise<string>[] = [];
+    const list = (audience: string): void => {
+      outcomes.push(
+        queries.list(audience).then(() => "resolved", ({ code, message }) => `${code}: ${message}`),
+      );
+    };
     for (const audience of ["long", "long", "long", "long", "short"]) {
-      codes.push(codeOf(queries.list(audience)));
+      list(audience);
       await clock.advance(1);
     }
     await clock.advance(20);
-    codes.push(codeOf(queries.list("long")));
+    list("long");
     await clock.advance(20);
-    expect(await Promise.all(codes)).toEqual([
+    expect(await Promise.all(outcomes)).toEqual([
       ...Array(3).fill("resolved"),
-      "backpressure",
+      "backpressure: cannot list the members: other unfinished lists already hold 2100000 members; try again later",
       "resolved",
       "resolved",
     ]);
