@@ -426,9 +426,12 @@ export class Client implements FlotillaClient {
     else this.#connection.drop("this machine is offline");
   }
 
-  /** Closes the socket of a frozen page. `#networkChanged()` reconnects when the page resumes. */
+  /**
+   * Closes the socket of a frozen page. The timer for the next attempt cannot fire until the page resumes. An
+   * attempt at the event `resume` would be aborted at once, because `visibilitychange` usually follows.
+   */
   #frozen(): void {
-    if (this.#connection === undefined) this.#stopTrying();
+    if (this.#connection === undefined) this.#attempt?.abort();
     else this.#connection.drop("the browser has frozen the page");
   }
 

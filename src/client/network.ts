@@ -26,8 +26,8 @@ export function isReachable({ hostname }: URL): boolean {
 }
 
 /**
- * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown, hidden or
- * resumed, because the machine may sleep or switch networks while the page is hidden.
+ * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown or hidden,
+ * because the machine may sleep or switch networks while the page is hidden.
  *
  * Calls `frozen` when Chromium freezes a background tab, or a page that it keeps for the back button. Chromium
  * leaves the sockets of a frozen page open and answers their pings, but discards their messages.
@@ -37,7 +37,6 @@ export function onNetworkChange(changed: () => void, frozen: () => void): Unsubs
   const each = (method: keyof Target): void => {
     for (const event of EVENTS) browser[method]?.(event, changed);
     browser.document?.[method]?.("freeze", frozen);
-    browser.document?.[method]?.("resume", changed);
   };
   each("addEventListener");
   return () => each("removeEventListener");

@@ -49,17 +49,17 @@ async function connectTo(url: string): Promise<{ node: FakeNode; client: Flotill
 }
 
 describe("when the browser freezes the page", () => {
-  test("a client disconnects, and reconnects as soon as the page resumes", async () => {
+  test("a client disconnects, and reconnects when the page's timers run again", async () => {
     const clock = new SimClock();
     await using client = await new FakeNode().connect({ clock, reconnect: true });
     await clock.advance(10);
     document.dispatchEvent(new Event("freeze"));
     await until("the socket is dropped", () => !client.connected);
-    document.dispatchEvent(new Event("resume"));
-    await until("it is back", () => client.connected);
+    await clock.advance(500);
+    expect(client.connected).toBe(true);
   });
 
-  test("a client abandons its attempt to reconnect", async () => {
+  test("a client abandons its attempt to reconnect, and retries when the page's timers run again", async () => {
     const clock = new SimClock();
     const node: FakeNode = new FakeNode((socket) =>
       node.sockets.length === 2 ? socket.open() : welcome(socket)
@@ -70,8 +70,23 @@ describe("when the browser freezes the page", () => {
     await clock.advance(10);
     document.dispatchEvent(new Event("freeze"));
     expect(node.sockets[1]?.closedWith?.code).toBe(1000);
-    document.dispatchEvent(new Event("resume"));
-    await until("it is back", () => client.connected);
+    await clock.advance(1_000);
+    expect(client.connected).toBe(true);
+  });
+
+  // An abandoned attempt would let the client take its id back from a newer page.
+  test("a client opens only one socket when the user returns to the page", async () => {
+    const clock = new SimClock();
+    const node: FakeNode = new FakeNode((socket) => node.sockets.length === 1 && welcome(socket));
+    await using client = await node.connect({ clock, reconnect: true, random: { float: () => 0.5 } });
+    await clock.advance(10);
+    for (const event of ["freeze", "resume"]) {
+      document.dispatchEvent(new Event(event));
+      await clock.advance(0);
+    }
+    window.dispatchEvent(new Event("visibilitychange"));
+    await clock.advance(0);
+    expect([client.connected, node.sockets.length]).toEqual([false, 2]);
   });
 });
 
