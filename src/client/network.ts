@@ -5,9 +5,6 @@
 import type { Unsubscribe } from "../lib/events.ts";
 import { isLoopback } from "../lib/loopback.ts";
 
-/** `visibilitychange` means that the user has left the page or come back to it. */
-const EVENTS = ["online", "offline", "visibilitychange"] as const;
-
 interface Target {
   addEventListener?(type: string, listener: () => void): void;
   removeEventListener?(type: string, listener: () => void): void;
@@ -15,7 +12,7 @@ interface Target {
 
 interface Browser extends Target {
   readonly navigator?: { readonly onLine?: boolean };
-  readonly document?: Target;
+  readonly document?: Target & { readonly hidden?: boolean };
 }
 
 const browser = globalThis as Browser;
@@ -26,16 +23,22 @@ export function isReachable({ hostname }: URL): boolean {
 }
 
 /**
- * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown or hidden,
- * because the machine may sleep or switch networks while the page is hidden.
+ * Calls `changed` when the machine goes offline or online. Also calls it when the page is shown, because the
+ * machine may sleep or switch networks while the page is hidden. Does not call it when the page is hidden:
+ * Chromium may freeze the page next, and then cannot close a socket that is still connecting.
  *
  * Calls `frozen` when Chromium freezes a background tab, or a page that it keeps for the back button. Chromium
  * leaves the sockets of a frozen page open and answers their pings, but discards their messages.
  */
 export function onNetworkChange(changed: () => void, frozen: () => void): Unsubscribe {
   if (browser.navigator?.onLine === undefined || browser.addEventListener === undefined) return () => {};
+  const changedIfShown = (): void => {
+    if (browser.document?.hidden !== true) changed();
+  };
   const each = (method: keyof Target): void => {
-    for (const event of EVENTS) browser[method]?.(event, changed);
+    browser[method]?.("online", changed);
+    browser[method]?.("offline", changed);
+    browser[method]?.("visibilitychange", changedIfShown);
     browser.document?.[method]?.("freeze", frozen);
   };
   each("addEventListener");

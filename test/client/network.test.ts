@@ -74,6 +74,20 @@ describe("when the browser freezes the page", () => {
     expect(client.connected).toBe(true);
   });
 
+  // Chromium hides a page just before it freezes it, and cannot close a socket that is still connecting.
+  test("a disconnected client opens no socket when the page is hidden", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    await using _client = await node.connect({ clock, reconnect: true, random: { float: () => 0.5 } });
+    await clock.advance(10);
+    node.sockets[0]?.lose(1006);
+    await clock.advance(10);
+    Object.assign(document, { hidden: true });
+    window.dispatchEvent(new Event("visibilitychange"));
+    await clock.advance(10);
+    expect(node.sockets.length).toBe(1);
+  });
+
   // An abandoned attempt would let the client take its id back from a newer page.
   test("a client opens only one socket when the user returns to the page", async () => {
     const clock = new SimClock();
