@@ -32,6 +32,7 @@ const SUBSCRIBE_MS = 1;
 const STABLE_MS = 5_000;
 /** The client stops reconnecting after these errors, because a new attempt would fail in the same way. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["unauthorized", "unsupported", "malformed", "invalid-option"]);
+const FROZEN = "the browser has frozen the page";
 
 /**
  * The client that `connect()` returns. When its connection is lost, it opens a new one. It passes on the
@@ -226,10 +227,14 @@ export class Client implements FlotillaClient {
         (send) => send(connection),
         true,
       ).catch(() => {});
+    // `#frozen()` is not called until the first `onConnect` has finished.
+    const unsubscribe = onNetworkChange(() => {}, () => connection.drop(FROZEN));
     try {
       await this.#introduce(connection, signal);
     } catch (thrown) {
       throw this.#onConnectFailed(connection) ?? thrown;
+    } finally {
+      unsubscribe();
     }
     return connection;
   }
@@ -432,7 +437,7 @@ export class Client implements FlotillaClient {
    */
   #frozen(): void {
     if (this.#connection === undefined) this.#attempt?.abort();
-    else this.#connection.drop("the browser has frozen the page");
+    else this.#connection.drop(FROZEN);
   }
 
   // --- The end ---

@@ -4,6 +4,7 @@ import { connect } from "../../src/client/connect.ts";
 import { encodeGoodbye, encodeLong } from "../../src/client_protocol.ts";
 import type { Clock } from "../../src/lib/clock.ts";
 import type { ConnectOptions, FlotillaClient } from "../../src/client/contract.ts";
+import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
 import { FakeNode, type FakeSocket, welcome } from "./fake_node.ts";
@@ -72,6 +73,16 @@ describe("when the browser freezes the page", () => {
     expect(node.sockets[1]?.closedWith?.code).toBe(1000);
     await clock.advance(1_000);
     expect(client.connected).toBe(true);
+  });
+
+  test("connect() closes its socket and rejects if onConnect is still running", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const code = codeOf(node.connect({ clock, onConnect: () => new Promise(() => {}) }));
+    await clock.advance(10);
+    document.dispatchEvent(new Event("freeze"));
+    expect(node.sockets[0]?.closedWith).toBeDefined();
+    expect(await code).toBe("node-lost");
   });
 
   // Chromium hides a page just before it freezes it, and cannot close a socket that is still connecting.
