@@ -32,6 +32,7 @@ const SUBSCRIBE_MS = 1;
 const STABLE_MS = 5_000;
 /** The client stops reconnecting after these errors, because a new attempt would fail in the same way. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["unauthorized", "unsupported", "malformed", "invalid-option"]);
+const FROZEN = "the browser has frozen the page";
 
 /**
  * The client that `connect()` returns. When its connection is lost, it opens a new one. It passes on the
@@ -226,10 +227,14 @@ export class Client implements FlotillaClient {
         (send) => send(connection),
         true,
       ).catch(() => {});
+    // `#frozen()` is not called until the first `onConnect` has finished.
+    const unsubscribe = onNetworkChange(() => {}, () => connection.drop(FROZEN));
     try {
       await this.#introduce(connection, signal);
     } catch (thrown) {
       throw this.#onConnectFailed(connection) ?? thrown;
+    } finally {
+      unsubscribe();
     }
     return connection;
   }
@@ -426,10 +431,13 @@ export class Client implements FlotillaClient {
     else this.#connection.drop("this machine is offline");
   }
 
-  /** Closes the socket of a frozen page. `#networkChanged()` reconnects when the page resumes. */
+  /**
+   * Closes the socket of a frozen page. The timer for the next attempt cannot fire until the page resumes. An
+   * attempt at the event `resume` would be aborted at once, because `visibilitychange` usually follows.
+   */
   #frozen(): void {
-    if (this.#connection === undefined) this.#stopTrying();
-    else this.#connection.drop("the browser has frozen the page");
+    if (this.#connection === undefined) this.#attempt?.abort();
+    else this.#connection.drop(FROZEN);
   }
 
   // --- The end ---
