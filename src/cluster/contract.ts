@@ -300,7 +300,8 @@ export interface Cluster {
    */
   broadcast(data: string | Uint8Array, options?: BroadcastOptions): Promise<Published>;
   /**
-   * Returns the channel with this name, which is 1 to 255 bytes of text. Channels need not be created.
+   * Returns the channel with this name. Channels need not be created. Throws `invalid-option` unless the name is
+   * 1 to 255 bytes of well-formed text, other than `.` and `..`.
    *
    * @example
    * ```ts
