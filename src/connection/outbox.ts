@@ -56,6 +56,8 @@ const MESSAGE_OVERHEAD_BYTES = 64;
  * size.
  */
 const BURST_BYTES_MAX = MESSAGE_BYTES_MAX_DEFAULT;
+/** For this many ms after the turn of a large burst, the socket's progress still counts for that turn. */
+const LATE_PROGRESS_MS = 100;
 
 /**
  * The memory overhead of a queued message, in bytes. Includes the objects that are allocated to send the
@@ -112,6 +114,11 @@ interface Burst {
   current: boolean;
   /** Whether this burst has messages that the node has held back from an earlier turn. */
   isDelayed?: true;
+  /**
+   * Returns whether the socket has emptied its buffer just before or after the turn of this burst. Set at the
+   * end of that turn, if the burst has at least `sinkBytesMax` bytes.
+   */
+  hasDrained?: () => boolean;
 }
 
 /**
@@ -211,11 +218,13 @@ export class Outbox implements Consumer {
    *   the client reads fast.
    * - One burst of `outboxBytesMax` bytes or more, such as a single long message. If the socket passes
    *   bytes to the kernel in the turn of a burst, all queued messages count as one burst, up to
-   *   `BURST_BYTES_MAX`. The same applies if the node itself has spread a burst over several turns.
+   *   `BURST_BYTES_MAX`. The same applies if the socket empties its buffer just before or after the turn of a
+   *   large burst, or if the node itself has spread a burst over several turns.
    */
   get full(): boolean {
     const { outboxBytesMax } = this.options;
     if (this.#weight < outboxBytesMax) return false;
+    if (this.#burst?.hasDrained?.() === true) this.#exemptUpTo(this.#burst);
     if (this.#leftOf(this.#long) === 0) this.#long = this.#isLong(this.#burst) ? this.#burst : undefined;
     const [burst, long] = [this.#burst, this.#long];
     let waiting = this.#weight - this.#leftOf(long);
@@ -555,14 +564,24 @@ export class Outbox implements Consumer {
 
   #endAfterTurn(burst: Burst): void {
     const { leftBytes } = this;
+    // The socket has emptied its buffer, but has not called `onDrain` yet.
+    const wasEmpty = this.#queue.size > 0 && leftBytes === this.#handedBytes;
     this.#clock.timer(0, () => {
       burst.current = false;
-      if (this.#weight < this.options.outboxBytesMax || this.#weight > BURST_BYTES_MAX) return;
       // On Deno, and with TLS on Node, each write takes a turn. So only `sinkBytesMax` bytes leave per turn,
       // however fast the client reads, while megabytes per turn may arrive from another node.
-      const isReading = this.leftBytes > leftBytes;
-      if (isReading || burst.isDelayed === true) this.#long = { ...burst, from: this.#settledWeight };
+      if (this.leftBytes > leftBytes || burst.isDelayed === true) return this.#exemptUpTo(burst);
+      if (burst.to - burst.from < this.options.sinkBytesMax) return;
+      // A socket of `Deno.serve` often finishes its writes just before or after a turn, instead of during it.
+      const [handedBytes, until] = [this.#handedBytes, this.#clock.now() + LATE_PROGRESS_MS];
+      burst.hasDrained = () => (wasEmpty || this.leftBytes >= handedBytes) && this.#clock.now() < until;
     });
+  }
+
+  /** Treats all queued messages up to the end of `burst` as one oversized burst, unless they are too many. */
+  #exemptUpTo(burst: Burst): void {
+    if (this.#weight < this.options.outboxBytesMax || this.#weight > BURST_BYTES_MAX) return;
+    this.#long = { ...burst, from: this.#settledWeight };
   }
 
   get #settledWeight(): number {

@@ -158,6 +158,54 @@ describe("a burst of messages over several turns", () => {
   });
 });
 
+describe("a socket that takes data only between two turns, like a socket of Deno.serve", () => {
+  const quarter = "x".repeat(262_144);
+
+  /** Sends `text` `count` times in each of 10 turns, and calls `between` after each turn. */
+  async function closeCodeAfter(
+    count: number,
+    between: (fixture: Fixture, turn: number) => unknown,
+    text = quarter,
+  ): Promise<number | undefined> {
+    const fixture = new Fixture(0);
+    for (let turn = 0; turn < 10; turn++) {
+      for (let index = 0; index < count; index++) fixture.send(text);
+      await fixture.clock.advance(0);
+      await between(fixture, turn);
+    }
+    return fixture.sink.closedWith?.code;
+  }
+
+  test("a burst over several turns does not close a client whose socket takes data after each turn", async () => {
+    expect(await closeCodeAfter(5, ({ sink }) => sink.flush())).toBe(undefined);
+  });
+
+  test("a burst over several turns does not close a client whose socket reports its progress a turn late", async () => {
+    const reportLate = ({ sink }: Fixture, turn: number): void => {
+      const { onDrain } = sink;
+      if (turn % 2 === 1) return onDrain?.();
+      sink.onDrain = undefined;
+      sink.flush();
+      sink.onDrain = onDrain;
+    };
+    expect(await closeCodeAfter(5, reportLate)).toBe(undefined);
+  });
+
+  test("large messages with long pauses between them still close a client that falls behind", async () => {
+    const pauseAndRead = ({ clock, sink }: Fixture): Promise<void> =>
+      clock.advance(100).then(() => sink.flush());
+    expect(await closeCodeAfter(2, pauseAndRead)).toBe(4008);
+  });
+
+  test("a steady stream of small messages still closes a client that falls behind", async () => {
+    const readSlowly = ({ clock, sink }: Fixture): Promise<void> => {
+      sink.bytesPerMs = 50_000;
+      return clock.advance(1);
+    };
+    expect(await closeCodeAfter(25, readSlowly, "x".repeat(10_000))).toBe(4008);
+  });
+});
+
 describe("a message that the queue does not limit", () => {
   test("a slow client is not disconnected for a message that is exempt from outboxBytesMax", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000 });
