@@ -154,7 +154,7 @@ export function servable(
     turnAway: (endpoint, ownId, requestUrl) => cluster.turnAway(endpoint, ownId, requestUrl),
     makeRoomForClient: () => cluster.makeRoomForClient(),
     clientFrame: (connectionId, sink, frame) => cluster.clientFrame(connectionId, sink, frame),
-    reply: (connectionId, sink, frame, isDelayed) => cluster.reply(connectionId, sink, frame, isDelayed),
+    reply: (connectionId, sink, frame, pace) => cluster.reply(connectionId, sink, frame, pace),
     replies: new Replies(clock),
     handling: (handled) => cluster.handling(handled),
     beforeStop: (flush) => cluster.beforeStop(flush),

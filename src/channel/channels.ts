@@ -4,7 +4,7 @@
 import { decodePublication, encodeMissed, encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
-import type { Outbox } from "../connection/outbox.ts";
+import type { Outbox, Pace } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
@@ -137,7 +137,7 @@ export class Channels {
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(
       clock,
-      (outbox, frame, isDelayed) => this.#notify(outbox, frame, isDelayed),
+      (outbox, frame, pace) => this.#notify(outbox, frame, pace),
       memory.bytesMax / 4,
     );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
@@ -551,7 +551,7 @@ export class Channels {
    * Sends an SDK client a `presence` or `missed` frame. If the outbox is full, drops the frame and sends a
    * single `missed` frame once the outbox is writable, so that the client reloads the member list.
    */
-  #notify(outbox: Outbox, frame: Bytes, isDelayed = false): void {
+  #notify(outbox: Outbox, frame: Bytes, pace?: Pace): void {
     outbox.sendOnce(frame, frame.byteLength, (outcome) => {
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
       this.#lagging.add(outbox);
@@ -559,7 +559,7 @@ export class Channels {
         this.#lagging.delete(outbox);
         this.#notify(outbox, encodeMissed());
       });
-    }, isDelayed);
+    }, pace);
   }
 
   // --- Listeners of this process ---

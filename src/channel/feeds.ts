@@ -1,5 +1,5 @@
 import { encodeMissed, encodePresence } from "../client_protocol.ts";
-import type { Outbox } from "../connection/outbox.ts";
+import type { Outbox, Pace } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -54,8 +54,8 @@ interface Watcher {
   position: Position;
 }
 
-/** Sends a frame to a client. For `isDelayed`, see `Outbox.sendOnce`. */
-type Send = (outbox: Outbox, frame: Bytes, isDelayed: boolean) => void;
+/** Sends a frame to a client. */
+type Send = (outbox: Outbox, frame: Bytes, pace?: Pace) => void;
 
 /**
  * Sends `join` and `leave` events to SDK clients, spread over turns of the event loop. If a node with 3,000
@@ -162,14 +162,14 @@ export class Feeds {
 
   /** Sends a watcher its pending events, and returns their number. */
   #catchUp(watcher: Watcher): number {
-    if (this.#skipped.delete(watcher.outbox)) this.#send(watcher.outbox, encodeMissed(), false);
+    if (this.#skipped.delete(watcher.outbox)) this.#send(watcher.outbox, encodeMissed());
     let frames = 0;
     for (; watcher.position.event !== undefined; frames++) {
       const { frame, next } = watcher.position.event;
       watcher.position = next;
       // Several pending events may be a part of a larger burst. The node spreads the `leave` events of a lost
       // node, or of grace periods that end together, over several turns before they even reach this feed.
-      this.#send(watcher.outbox, frame, frames > 0);
+      this.#send(watcher.outbox, frame, frames > 0 ? "delayed" : "burst");
     }
     return frames;
   }

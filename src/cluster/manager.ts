@@ -1,6 +1,7 @@
 import { Channels } from "../channel/channels.ts";
 import { decodeFromClient, encodePong, isErrorReply, isPing, KIND, withoutData } from "../client_protocol.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
+import type { Pace } from "../connection/outbox.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
@@ -445,14 +446,15 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   /** See `Serving.reply`. */
-  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>, isDelayed = false): Promise<void> {
+  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>, pace?: Pace): Promise<void> {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
     // Uses `then()` because `await frame` would keep the original reply in memory, even after the code below
     // has replaced that reply with a short error.
     return frame.then(async (reply) => {
-      if (!outbox.sendReply(reply, isDelayed && !isErrorReply(reply))) {
+      // Any client can cause errors, so they must not begin a burst.
+      if (!outbox.sendReply(reply, isErrorReply(reply) ? "single" : pace)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
         // exhaust memory.
         reply = withoutData(reply);

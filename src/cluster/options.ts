@@ -166,9 +166,9 @@ export interface ClusterOptions {
    */
   readonly clientBytesMax?: number | undefined;
   /**
-   * The maximum number of message bytes queued for one client. Default 1 MiB. A burst within one turn of the
-   * event loop may queue up to 16 MiB despite this limit, or one message of any permitted size on top of it.
-   * A burst may span several turns if the client's socket keeps taking data.
+   * The maximum number of message bytes queued for one client, not counting one burst. Default 1 MiB. A burst begins
+   * when the queue reaches this limit. For one second, the queue may then grow to 16 MiB, or by one message of any
+   * permitted size.
    */
   readonly outboxBytesMax?: number | undefined;
   /**

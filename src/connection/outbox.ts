@@ -31,7 +31,7 @@ export type SlowConsumerPolicy = "close" | "drop" | "wait";
 export interface OutboxOptions {
   /**
    * The maximum number of bytes queued for one client, including those in the socket's buffer. Default 1 MiB.
-   * Messages sent in one turn of the event loop may exceed the limit, up to 16 MiB: see `Outbox.full`.
+   * A burst may exceed the limit, up to 16 MiB: see `Outbox.full`.
    */
   readonly outboxBytesMax: number;
   /**
@@ -51,13 +51,13 @@ export const OUTBOX_DEFAULTS: OutboxOptions = {
 
 /** A fixed overhead counted for each queued message, so that empty messages also count towards the limit. */
 const MESSAGE_OVERHEAD_BYTES = 64;
-/**
- * The maximum number of bytes queued in one event loop turn: enough for one message of the default maximum
- * size.
- */
+/** The maximum number of bytes queued in a burst: enough for one message of the default maximum size. */
 const BURST_BYTES_MAX = MESSAGE_BYTES_MAX_DEFAULT;
-/** For this many ms after the turn of a large burst, the socket's progress still counts for that turn. */
-const LATE_PROGRESS_MS = 100;
+/**
+ * The duration of a burst is measured in steps of this many ms. A long turn of the event loop then counts as
+ * one step only, which is fair because sockets send nothing while the node is blocked.
+ */
+const BURST_STEP_MS = 100;
 
 /**
  * The memory overhead of a queued message, in bytes. Includes the objects that are allocated to send the
@@ -98,27 +98,19 @@ interface Entry {
 }
 
 /**
- * The messages that the outbox accepted in one turn of the event loop, plus any older queued messages that no
- * earlier burst covers. `from` is the value of `#acceptedWeight` before the burst's first message, and `to`
- * is the value after its last message.
+ * How a message affects a burst (see `Outbox.full`):
+ * - `single`: it does not begin a burst.
+ * - `burst`: it begins a burst if it fills the queue.
+ * - `delayed`: the node has held it back from an earlier turn of the event loop. So it belongs to the burst even
+ *   if it arrives after the burst's time is up.
  */
+export type Pace = "single" | "burst" | "delayed";
+
+/** Exists from the moment when a message fills the queue until the queue is half empty again. */
 interface Burst {
-  readonly from: number;
-  to: number;
-  /** The weight at which the burst is full. A very long message raises it above `BURST_BYTES_MAX`. */
+  /** The weight at which the queue is full. A very long message raises it above `BURST_BYTES_MAX`. */
   weightMax: number;
-  /**
-   * Whether this burst began in the current turn of the event loop. With `slowConsumer: "wait"`, true only if
-   * the burst began with a message that cannot be retried.
-   */
-  current: boolean;
-  /** Whether this burst has messages that the node has held back from an earlier turn. */
-  isDelayed?: true;
-  /**
-   * Returns whether the socket has emptied its buffer just before or after the turn of this burst. Set at the
-   * end of that turn, if the burst has at least `sinkBytesMax` bytes.
-   */
-  hasDrained?: () => boolean;
+  phase: "first turn" | "running" | "over";
 }
 
 /**
@@ -159,16 +151,11 @@ export class Outbox implements Consumer {
   #weight = 0;
   /** The total number of bytes ever added to `#weight`. */
   #acceptedWeight = 0;
-  /**
-   * The latest burst (the messages of one event loop turn). Bursts are recorded only while the outbox holds
-   * at least half of `outboxBytesMax`.
-   */
+  /** The value of `#acceptedWeight` after the last message that is exempt from `outboxBytesMax`. */
+  #exemptTo = 0;
+  /** The value of `#acceptedWeight` after the latest message that fills the queue by itself, outside a burst. */
+  #longTo = 0;
   #burst: Burst | undefined = undefined;
-  /**
-   * An oversized burst: the messages of one or more turns, with a total size of at least `outboxBytesMax`.
-   * The getter `full` ignores these messages. Only one burst at a time gets this exemption.
-   */
-  #long: Burst | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
   #closeListeners: Set<() => void> | undefined = undefined;
   /** `finished`: the outbox accepts no more messages, but has not closed the socket. */
@@ -209,30 +196,18 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Whether the outbox has no room for another message. The outbox is full if at least `outboxBytesMax` bytes
-   * are queued, or if `BURST_BYTES_MAX` bytes were queued in the current turn of the event loop. However long a
-   * single message is, it leaves room for `outboxBytesMax` more bytes in its turn.
+   * Whether the outbox has no room for another message, because `outboxBytesMax` bytes are queued.
    *
-   * The following do not count towards `outboxBytesMax`:
-   * - The messages of the current turn. Node and Deno report them as buffered until the next turn, even if
-   *   the client reads fast.
-   * - One burst of `outboxBytesMax` bytes or more, such as a single long message. If the socket passes
-   *   bytes to the kernel in the turn of a burst, all queued messages count as one burst, up to
-   *   `BURST_BYTES_MAX`. The same applies if the socket empties its buffer just before or after the turn of a
-   *   large burst, or if the node itself has spread a burst over several turns.
+   * A long queue does not prove that the client is slow: messages can arrive faster than any socket sends them.
+   * So a message that fills the queue begins a burst, which may queue `BURST_BYTES_MAX` bytes within `SLOW_MS`.
+   * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the queue
+   * has been half empty. A single long message is exempt like a burst, once the client has read the previous one.
    */
   get full(): boolean {
-    const { outboxBytesMax } = this.options;
-    if (this.#weight < outboxBytesMax) return false;
-    if (this.#burst?.hasDrained?.() === true) this.#exemptUpTo(this.#burst);
-    if (this.#leftOf(this.#long) === 0) this.#long = this.#isLong(this.#burst) ? this.#burst : undefined;
-    const [burst, long] = [this.#burst, this.#long];
-    let waiting = this.#weight - this.#leftOf(long);
-    if (burst?.current === true) {
-      if (burst.to - burst.from >= burst.weightMax) return true;
-      if (burst !== long) waiting -= this.#leftOf(burst);
-    }
-    return waiting >= outboxBytesMax;
+    const burst = this.#growingBurst;
+    if (burst !== undefined) return this.#weight >= burst.weightMax;
+    if (this.#exemptWeight === 0) this.#exemptTo = this.#longTo;
+    return this.#weight - this.#exemptWeight >= this.options.outboxBytesMax;
   }
 
   /**
@@ -251,26 +226,20 @@ export class Outbox implements Consumer {
     bounded = true,
   ): void {
     if (this.#state !== "open") return done("closed");
-    this.#accept(data, bytes, done, remainingMs, bounded);
+    // With the policy `wait`, the sender retries a message that does not fit.
+    const pace = this.options.slowConsumer === "wait" ? "single" : "burst";
+    this.#accept(data, bytes, done, remainingMs, bounded, pace);
   }
 
-  /**
-   * Like `send()`, for a message that has no deadline and is never retried, such as a publication. `isDelayed` says
-   * that the node has held the message back from an earlier turn of the event loop: see `full`.
-   */
+  /** Like `send()`, for a message that has no deadline and is never retried, such as a publication. */
   sendOnce(
     data: string | Bytes,
     bytes: number,
     done: (outcome: SendOutcome) => void,
-    isDelayed = false,
+    pace: Pace = "burst",
   ): void {
     if (this.#state !== "open") return done("closed");
-    this.#acceptOnce(data, bytes, done, isDelayed);
-  }
-
-  #acceptOnce(data: string | Bytes, bytes: number, done: Entry["done"], isDelayed: boolean): void {
-    this.#accept(data, bytes, done, Infinity, true, true);
-    if (isDelayed && this.#burst !== undefined) this.#burst.isDelayed = true;
+    this.#accept(data, bytes, done, Infinity, true, pace);
   }
 
   #accept(
@@ -279,7 +248,7 @@ export class Outbox implements Consumer {
     done: Entry["done"],
     remainingMs: number,
     bounded: boolean,
-    isOnce = false,
+    pace: Pace = "single",
   ): void {
     const state = this.#state;
     if (bounded && this.full) return this.#refuse(done);
@@ -297,7 +266,7 @@ export class Outbox implements Consumer {
     this.#heldBytes += heldBytes;
     this.#totalHeldBytes += heldBytes;
     if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
-    if (bounded && this.#weight * 2 >= this.options.outboxBytesMax) this.#extendBurst(weight, isOnce);
+    if (bounded && this.#weight >= this.options.outboxBytesMax) this.#exempt(weight, pace);
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
@@ -312,12 +281,12 @@ export class Outbox implements Consumer {
   /**
    * Sends the reply to a request of an SDK client. Also works after `finish()`, because the client then still
    * waits for its last replies. Returns false if the reply is refused because of backpressure. The caller
-   * must then pass a short reply to `queueReply()`. For `isDelayed`, see `sendOnce()`.
+   * must then pass a short reply to `queueReply()`.
    */
-  sendReply(frame: Bytes, isDelayed = false): boolean {
+  sendReply(frame: Bytes, pace: Pace = "burst"): boolean {
     let isRefused = false;
     const done = (outcome: SendOutcome): void => void (isRefused = outcome === "backpressure");
-    if (this.#takesReplies) this.#acceptOnce(frame, frame.byteLength, done, isDelayed);
+    if (this.#takesReplies) this.#accept(frame, frame.byteLength, done, Infinity, true, pace);
     return !isRefused;
   }
 
@@ -535,66 +504,50 @@ export class Outbox implements Consumer {
     this.#queuedBytes -= entry.bytes;
     this.#counters.queuedBytes -= entry.bytes;
     this.#weight -= entry.weight;
+    if (this.#burst !== undefined && this.#isHalfEmpty) this.#burst = undefined;
     this.#heldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
     this.#memory.give(entry.bytes + MESSAGE_MEMORY_BYTES);
     if (this.#roundEnd > 0 && this.#totalHeldBytes - this.#heldBytes >= this.#roundEnd) this.#tellMemory();
     entry.done(outcome);
   }
 
+  /** Decides whether the message that has just filled the queue, and all before it, are exempt from the limit. */
+  #exempt(weight: number, pace: Pace): void {
+    const { outboxBytesMax } = this.options;
+    if (pace !== "single") this.#burst ??= this.#beginBurst();
+    const burst = this.#growingBurst;
+    // Messages from another node queue up behind a long one, and then arrive together with its end.
+    if (burst !== undefined) burst.weightMax = Math.max(burst.weightMax, weight + outboxBytesMax);
+    const isInBurst = burst !== undefined || (pace === "delayed" && this.#weight <= BURST_BYTES_MAX);
+    if (isInBurst) this.#exemptTo = this.#acceptedWeight;
+    else if (weight >= outboxBytesMax) this.#longTo = this.#acceptedWeight;
+  }
+
+  /** The part of `#weight` that does not count towards `outboxBytesMax`. */
+  get #exemptWeight(): number {
+    return Math.max(this.#exemptTo - (this.#acceptedWeight - this.#weight), 0);
+  }
+
+  #beginBurst(): Burst {
+    const burst: Burst = { weightMax: BURST_BYTES_MAX, phase: "first turn" };
+    const step = (leftMs: number): void => {
+      burst.phase = leftMs > 0 ? "running" : "over";
+      if (leftMs > 0 && this.#burst === burst) {
+        this.#clock.timer(BURST_STEP_MS, () => step(leftMs - BURST_STEP_MS));
+      }
+    };
+    this.#clock.timer(0, () => step(SLOW_MS));
+    return burst;
+  }
+
   /**
-   * Adds the message that was just accepted to `#burst`, which groups the messages of one turn of the event
-   * loop.
+   * The burst, if it still takes messages. After its first turn, it needs half of the node's memory to be free.
+   * Otherwise, a few clients that never read could use up the memory before they count as slow.
    */
-  #extendBurst(weight: number, isOnce: boolean): void {
-    let burst = this.#burst;
-    if (burst?.current !== true) {
-      // Normally, a burst is exempt from `outboxBytesMax` until its turn ends (see `full`). The policy
-      // `slowConsumer: "wait"` retries direct messages that do not fit, so it needs the exemption only for
-      // publications, presence events and replies. A long reply that does not fit is replaced by an error.
-      const current = isOnce || this.options.slowConsumer !== "wait";
-      const from = Math.max(this.#settledWeight, burst?.to ?? 0);
-      const begun: Burst = { from, to: 0, weightMax: BURST_BYTES_MAX, current };
-      if (current) this.#endAfterTurn(begun);
-      this.#burst = burst = begun;
-    }
-    burst.to = this.#acceptedWeight;
-    // Messages from another node queue up behind a long one, and then arrive in the same turn as its end.
-    burst.weightMax = Math.max(burst.weightMax, weight + this.options.outboxBytesMax);
-  }
-
-  #endAfterTurn(burst: Burst): void {
-    const { leftBytes } = this;
-    // The socket has emptied its buffer, but has not called `onDrain` yet.
-    const wasEmpty = this.#queue.size > 0 && leftBytes === this.#handedBytes;
-    this.#clock.timer(0, () => {
-      burst.current = false;
-      // On Deno, and with TLS on Node, each write takes a turn. So only `sinkBytesMax` bytes leave per turn,
-      // however fast the client reads, while megabytes per turn may arrive from another node.
-      if (this.leftBytes > leftBytes || burst.isDelayed === true) return this.#exemptUpTo(burst);
-      if (burst.to - burst.from < this.options.sinkBytesMax) return;
-      // A socket of `Deno.serve` often finishes its writes just before or after a turn, instead of during it.
-      const [handedBytes, until] = [this.#handedBytes, this.#clock.now() + LATE_PROGRESS_MS];
-      burst.hasDrained = () => (wasEmpty || this.leftBytes >= handedBytes) && this.#clock.now() < until;
-    });
-  }
-
-  /** Treats all queued messages up to the end of `burst` as one oversized burst, unless they are too many. */
-  #exemptUpTo(burst: Burst): void {
-    if (this.#weight < this.options.outboxBytesMax || this.#weight > BURST_BYTES_MAX) return;
-    this.#long = { ...burst, from: this.#settledWeight };
-  }
-
-  get #settledWeight(): number {
-    return this.#acceptedWeight - this.#weight;
-  }
-
-  /** Returns how many bytes of `burst` still count towards `outboxBytesMax`. */
-  #leftOf(burst: Burst | undefined): number {
-    return burst === undefined ? 0 : Math.max(burst.to - Math.max(burst.from, this.#settledWeight), 0);
-  }
-
-  #isLong(burst: Burst | undefined): boolean {
-    return burst !== undefined && burst.to - burst.from >= this.options.outboxBytesMax;
+  get #growingBurst(): Burst | undefined {
+    const burst = this.#burst;
+    if (burst === undefined || burst.phase === "over") return undefined;
+    return burst.phase === "first turn" || this.#memory.used <= this.#memory.bytesMax / 2 ? burst : undefined;
   }
 
   #tellClosed(): void {

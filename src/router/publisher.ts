@@ -388,7 +388,7 @@ export class Publisher implements LinkService {
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
           const bytes = typeof copy === "string" ? copies.bytes : copy.byteLength;
-          outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0);
+          outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst");
         } else (waiting ??= []).push(connection);
       }
       remaining = waiting;

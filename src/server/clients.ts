@@ -427,7 +427,7 @@ class Client implements ConnectionSink {
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     this.#cluster.serving.handling(frame);
     // The node spreads member lists over several turns, which must not count as slowness of the client.
-    return this.#cluster.serving.reply(this.#connectionId, this, frame, isMemberList);
+    return this.#cluster.serving.reply(this.#connectionId, this, frame, isMemberList ? "delayed" : "burst");
   }
 
   #answer(request: RequestFrame): Promise<string | Uint8Array | FlotillaError> {

@@ -1,6 +1,7 @@
 import type { Channels } from "../channel/channels.ts";
 import type { Cluster, RejectionKind } from "../cluster/contract.ts";
 import type { MemberOptions } from "../channel/contract.ts";
+import type { Pace } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -59,14 +60,13 @@ export interface Serving {
   /**
    * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
    * is not moved to another node. Resolves when the reply was sent or the client has disconnected. If the
-   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error. For
-   * `isDelayed`, see `Outbox.sendOnce`. An error never counts as delayed, because any client can cause errors.
+   * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
    */
   reply(
     connectionId: string,
     sink: ConnectionSink,
     frame: Promise<Bytes>,
-    isDelayed?: boolean,
+    pace?: Pace,
   ): Promise<void>;
   /**
    * The cache of replies. A node has only one, because a client may retry a request on another port or path.

@@ -705,10 +705,10 @@ describe("a client", () => {
     const [stuck, alice] = [b.connect("stuck", 0), b.connect("alice")];
     const room = a.cluster.channel("news");
     await sim.settle(Promise.all([room.add("stuck"), room.add("alice")]));
-    const text = "x".repeat(10_000);
+    const text = "x".repeat(20_000);
     for (let round = 0; round < 200; round++) {
       await sim.settle(room.publish(text));
-      await sim.clock.advance(1);
+      await sim.clock.advance(20);
     }
     expect(stuck.closedWith?.code).toBe(4008);
     expect(alice.received.length).toBe(200);

@@ -291,9 +291,10 @@ describe("channels", () => {
       await sim.settle(Promise.all([room.add("alice"), room.add("bob")]));
       for (let count = 0; count < 30; count++) {
         await sim.settle(room.publish("x".repeat(100_000)));
-        await sim.clock.advance(1);
+        await sim.clock.advance(1_000);
       }
-      expect(b.cluster.stats().queuedBytes).toBeLessThan(1_300_000);
+      // 11 publications fill the queue, and 11 more may wait behind them.
+      expect(b.cluster.stats().queuedBytes).toBe(2_200_000);
       expect(await sim.settle(room.publish("x"))).toEqual({ connections: 1, unknown: 1 });
     },
   );

@@ -238,10 +238,10 @@ describe("a node of the cluster", () => {
     const sim = new SimCluster(9);
     const node = await sim.node("a", { slowConsumer: "drop", outboxBytesMax: 1_000 });
     const sdk = node.connectSdk("alice", 0);
-    void node.cluster.routeMessage("alice", "x".repeat(900));
-    await sim.clock.advance(1);
-    void node.cluster.routeMessage("alice", "x".repeat(900));
-    await sim.clock.advance(1);
+    for (let count = 0; count < 2; count++) {
+      void node.cluster.routeMessage("alice", "x".repeat(1_000));
+      await sim.clock.advance(1_000);
+    }
     const refusal = new FlotillaError("handler-failed", "a refusal that names a channel".padEnd(200, "."));
     const sent = ["short", "x".repeat(900), refusal].map((data, number) =>
       node.cluster.reply("alice", sdk, Promise.resolve(encodeReply(number, data)))
@@ -282,11 +282,13 @@ describe("a node of the cluster", () => {
     node.cluster.registerConnection("alice", {}, sink);
     const leaving = node.cluster.shutdown();
     await sim.clock.runUntil(() => sink.received.length === 1);
-    const long = "x".repeat(400_000);
+    // Three of these replies fill the largest burst.
+    const long = "x".repeat(6_000_000);
     for (const [number, data] of [long, long, long, long, "paid"].entries()) {
       void node.cluster.reply("alice", sink, Promise.resolve(encodeReply(number, data)));
       await sim.clock.advance(1);
     }
+    sink.bytesPerMs = 100_000;
     await sim.settle(leaving);
     const frames = sink.received.flatMap((data) => typeof data === "string" ? [] : [decodeToClient(data)]);
     expect(frames.length).toBe(6);

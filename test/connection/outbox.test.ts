@@ -44,11 +44,12 @@ describe("an outbox", () => {
 
   test("both long and empty messages count towards an outbox's limit", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "drop" });
-    await fixture.sendInTurns("a short one", "x".repeat(5_000), "x".repeat(950), "x");
+    await fixture.sendSlowly("a short one", "x".repeat(5_000), "x".repeat(950), "x");
     expect(fixture.outcomes).toEqual([undefined, undefined, undefined, "backpressure"]);
     const empty = new Fixture(0, { outboxBytesMax: 1_000, sinkBytesMax: 1, slowConsumer: "drop" });
-    await empty.sendInTurns("x", ...Array<string>(100).fill(""));
-    expect(empty.outcomes.filter((outcome) => outcome === undefined).length).toBeLessThan(20);
+    await empty.sendSlowly("x", ...Array<string>(100).fill(""));
+    // 16 messages fill the queue, and 16 more may wait behind them.
+    expect(empty.outcomes.filter((outcome) => outcome === undefined).length).toBe(32);
   });
 
   test("an outbox drops messages that expire in the queue, but not those that are already in the socket's buffer", async () => {
@@ -81,7 +82,7 @@ describe("an outbox", () => {
 
   test("if the queue drains during send(), the `whenWritable` listeners are called before send() returns", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000, slowConsumer: "wait" });
-    await fixture.sendInTurns("x".repeat(700));
+    await fixture.sendSlowly("x".repeat(700));
     let told = 0;
     fixture.outbox.whenWritable(() => told++);
     // The fake socket adds the length of each message to `bufferedBytes`. Starting from -1, a message of one
@@ -215,11 +216,11 @@ describe("a whenClosed listener", () => {
     const fixture = new Fixture(0, { outboxBytesMax: 100, slowConsumer: "drop" });
     let told = 0;
     fixture.outbox.whenClosed(() => told++);
-    await fixture.sendInTurns(...Array<string>(5).fill("x".repeat(90)));
+    await fixture.sendSlowly(...Array<string>(5).fill("x".repeat(90)));
     expect(told).toBe(0);
     const slow = new Fixture(0, { outboxBytesMax: 100 });
     slow.outbox.whenClosed(() => told++);
-    await slow.sendInTurns(...Array<string>(5).fill("x".repeat(90)));
+    await slow.sendSlowly(...Array<string>(5).fill("x".repeat(90)));
     expect(told).toBe(1);
   });
 });

@@ -1,5 +1,5 @@
 import { expect } from "bun:test";
-import { ClientMemory } from "../../src/connection/client_memory.ts";
+import { ClientMemory, SLOW_MS } from "../../src/connection/client_memory.ts";
 import {
   Outbox,
   OUTBOX_DEFAULTS,
@@ -20,9 +20,9 @@ export class Fixture {
   readonly sink: FakeSink;
   readonly outbox: Outbox;
 
-  constructor(bytesPerMs: number, options: Partial<OutboxOptions> = {}) {
+  constructor(bytesPerMs: number, options: Partial<OutboxOptions> = {}, memoryBytes: number = Infinity) {
     this.sink = new FakeSink(this.clock, bytesPerMs);
-    const memory = new ClientMemory(Infinity, this.clock);
+    const memory = new ClientMemory(memoryBytes, this.clock);
     this.outbox = new Outbox(
       this.sink,
       this.clock,
@@ -40,11 +40,11 @@ export class Fixture {
     }, remainingMs);
   }
 
-  /** Sends each text in its own turn of the event loop. */
-  async sendInTurns(...texts: readonly string[]): Promise<void> {
+  /** Waits after each text, so that no two texts belong to the same burst. */
+  async sendSlowly(...texts: readonly string[]): Promise<void> {
     for (const text of texts) {
       this.send(text);
-      await this.clock.advance(0);
+      await this.clock.advance(SLOW_MS);
     }
   }
 }

@@ -1,5 +1,6 @@
 /** The conditions under which an outbox treats its client as too slow, and what happens then. */
 import { describe, expect, test } from "bun:test";
+import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { SendOutcome } from "../../src/connection/outbox.ts";
 import { Outboxes } from "../../src/connection/outboxes.ts";
 import { FakeSink } from "../support/fake_sink.ts";
@@ -12,28 +13,31 @@ describe("a client that reads too slowly", () => {
 
   test("a client that reads too slowly is closed with 4008", async () => {
     const fixture = new Fixture(0, options);
-    await fixture.sendInTurns(...Array<string>(6).fill(message));
+    // Four messages fill the queue, and four more may wait behind them.
+    await fixture.sendSlowly(...Array<string>(8).fill(message));
+    expect(fixture.sink.closedWith).toBe(undefined);
+    fixture.send(message);
     expect(fixture.sink.closedWith?.code).toBe(4008);
     // The first two messages have no outcome yet: they are in the socket's buffer and may still be sent.
-    expect(fixture.outcomes).toEqual([undefined, undefined, "closed", "closed", "closed", "closed"]);
+    expect(fixture.outcomes).toEqual([undefined, undefined, ...Array(7).fill("closed")]);
     fixture.outbox.closed();
-    expect(fixture.outcomes).toEqual(Array<SendOutcome>(6).fill("closed"));
+    expect(fixture.outcomes).toEqual(Array<SendOutcome>(9).fill("closed"));
   });
 
   test("under the policy `drop`, a slow client loses new messages, but no message that the outbox has already accepted", async () => {
     const fixture = new Fixture(0, { ...options, slowConsumer: "drop" });
-    await fixture.sendInTurns(...Array<string>(6).fill(message));
+    await fixture.sendSlowly(...Array<string>(10).fill(message));
     fixture.sink.bytesPerMs = 200;
     await fixture.clock.advance(10);
     fixture.send(message);
     await fixture.clock.advance(2);
-    const taken = ["delivered", "delivered", "delivered", "delivered"];
+    const taken = Array<string>(8).fill("delivered");
     expect(fixture.outcomes as string[]).toEqual([...taken, "backpressure", "backpressure", "delivered"]);
   });
 
   test("under the policy `wait`, the outbox calls each `whenWritable` listener once, when the queue is half empty", async () => {
     const fixture = new Fixture(0, { ...options, slowConsumer: "wait" });
-    await fixture.sendInTurns(...Array<string>(5).fill(message));
+    await fixture.sendSlowly(...Array<string>(5).fill(message));
     expect(fixture.outcomes[4]).toBe("backpressure");
     const queuedThen: number[] = [];
     fixture.outbox.whenWritable(() => queuedThen.push(fixture.outbox.queuedBytes));
@@ -75,7 +79,7 @@ describe("a message longer than the whole queue", () => {
 
   test("an outbox refuses new messages while it holds two messages that each exceed outboxBytesMax", async () => {
     const fixture = new Fixture(0, { ...options, slowConsumer: "drop" });
-    await fixture.sendInTurns("x".repeat(5_000), "x".repeat(5_000), "too much");
+    await fixture.sendSlowly("x".repeat(5_000), "x".repeat(5_000), "too much");
     fixture.sink.bytesPerMs = 1_000;
     await fixture.clock.advance(6);
     fixture.send("not too much");
@@ -107,7 +111,7 @@ describe("a burst of messages in one turn", () => {
 
   test("a message that exactly fills the queue does not mark the client as too slow", async () => {
     const fixture = new Fixture(0, options);
-    await fixture.sendInTurns("x".repeat(1_000), "behind it");
+    await fixture.sendSlowly("x".repeat(1_000), "behind it");
     expect(fixture.outcomes).toEqual([undefined, undefined]);
   });
 
@@ -131,87 +135,70 @@ describe("a burst of messages in one turn", () => {
 });
 
 describe("a burst of messages over several turns", () => {
-  const quarter = "x".repeat(262_144);
+  const MIB = 1_048_576;
+  const quarter = "x".repeat(MIB / 4);
 
-  /** Sends 1.25 MiB in each turn. The socket finishes one write per turn, like a TLS socket of Node. */
-  async function afterTurns(turns: number): Promise<Fixture> {
-    const fixture = new Fixture(0);
-    for (let turn = 0; turn < turns; turn++) {
-      for (let index = 0; index < 5; index++) fixture.send(quarter);
-      fixture.sink.flush();
-      await fixture.clock.advance(0);
+  /** Sends 256 KiB every `pauseMs` until the client is closed. Returns how many MiB the outbox has accepted. */
+  async function mebibytesUntilClosed(fixture: Fixture, pauseMs: number): Promise<number> {
+    for (let quarters = 0; quarters < 400; quarters++) {
+      fixture.send(quarter);
+      if (fixture.sink.closedWith?.code === 4008) return quarters / 4;
+      await fixture.clock.advance(pauseMs);
     }
-    return fixture;
+    return Infinity;
   }
 
-  test("a client whose socket takes data in every turn is too slow only when 16 MiB are queued", async () => {
-    expect((await afterTurns(15)).sink.closedWith).toBe(undefined);
-    expect((await afterTurns(17)).sink.closedWith?.code).toBe(4008);
+  test("a burst may queue 16 MiB, even if the socket takes no data meanwhile", async () => {
+    expect(await mebibytesUntilClosed(new Fixture(0), 10)).toBe(16);
   });
 
-  test("a client that stops reading during a burst is too slow after outboxBytesMax more bytes", async () => {
-    const fixture = await afterTurns(4);
-    await fixture.sendInTurns(quarter, quarter, quarter, quarter);
-    expect(fixture.sink.closedWith).toBe(undefined);
-    fixture.send("too much");
-    expect(fixture.sink.closedWith?.code).toBe(4008);
+  test("a burst ends after one second, and outboxBytesMax more bytes may wait behind it", async () => {
+    // 1 MiB fills the queue, and 2.25 MiB arrive before the second has passed.
+    expect(await mebibytesUntilClosed(new Fixture(0), 100)).toBe(1 + 2.25 + 1);
   });
-});
 
-describe("a socket that takes data only between two turns, like a socket of Deno.serve", () => {
-  const quarter = "x".repeat(262_144);
+  test("a client that reads steadily is closed if it keeps falling behind", async () => {
+    expect(await mebibytesUntilClosed(new Fixture(1_000), 100)).toBeLessThan(10);
+  });
 
-  /** Sends `text` `count` times in each of 10 turns, and calls `between` after each turn. */
-  async function closeCodeAfter(
-    count: number,
-    between: (fixture: Fixture, turn: number) => unknown,
-    text = quarter,
-  ): Promise<number | undefined> {
-    const fixture = new Fixture(0);
-    for (let turn = 0; turn < 10; turn++) {
-      for (let index = 0; index < count; index++) fixture.send(text);
-      await fixture.clock.advance(0);
-      await between(fixture, turn);
+  test("a client may take its time to read a burst, and then get another one", async () => {
+    const fixture = new Fixture(1_000);
+    for (let burst = 0; burst < 2; burst++) {
+      for (let count = 0; count < 40; count++) {
+        fixture.send(quarter);
+        await fixture.clock.advance(1);
+      }
+      await fixture.sendSlowly(...Array<string>(11).fill("behind it"));
     }
-    return fixture.sink.closedWith?.code;
-  }
-
-  test("a burst over several turns does not close a client whose socket takes data after each turn", async () => {
-    expect(await closeCodeAfter(5, ({ sink }) => sink.flush())).toBe(undefined);
+    expect(new Set(fixture.outcomes)).toEqual(new Set(["delivered"]));
   });
 
-  test("a burst over several turns does not close a client whose socket reports its progress a turn late", async () => {
-    const reportLate = ({ sink }: Fixture, turn: number): void => {
-      const { onDrain } = sink;
-      if (turn % 2 === 1) return onDrain?.();
-      sink.onDrain = undefined;
-      sink.flush();
-      sink.onDrain = onDrain;
-    };
-    expect(await closeCodeAfter(5, reportLate)).toBe(undefined);
+  test("the time during which the node itself is blocked does not end a burst", async () => {
+    const clock = new SimClock();
+    const view = clock.view();
+    const sink = new FakeSink(view, 0);
+    const outbox = new Outboxes(view, {}).open(sink);
+    for (let turn = 0; turn < 4; turn++) {
+      for (let count = 0; count < 8; count++) outbox.send(quarter, quarter.length, () => {});
+      view.pause();
+      await clock.advance(3 * SLOW_MS);
+      view.resume();
+      await clock.advance(0);
+    }
+    expect(sink.closedWith).toBe(undefined);
   });
 
-  test("large messages with long pauses between them still close a client that falls behind", async () => {
-    const pauseAndRead = ({ clock, sink }: Fixture): Promise<void> =>
-      clock.advance(100).then(() => sink.flush());
-    expect(await closeCodeAfter(2, pauseAndRead)).toBe(4008);
-  });
-
-  test("a steady stream of small messages still closes a client that falls behind", async () => {
-    const readSlowly = ({ clock, sink }: Fixture): Promise<void> => {
-      sink.bytesPerMs = 50_000;
-      return clock.advance(1);
-    };
-    expect(await closeCodeAfter(25, readSlowly, "x".repeat(10_000))).toBe(4008);
+  test("a burst grows after its first turn only while half of the node's memory is free", async () => {
+    expect(await mebibytesUntilClosed(new Fixture(0, {}, 10 * MIB), 1)).toBe(4.75 + 1);
   });
 });
 
 describe("a message that the queue does not limit", () => {
   test("a slow client is not disconnected for a message that is exempt from outboxBytesMax", async () => {
     const fixture = new Fixture(0, { outboxBytesMax: 1_000 });
-    await fixture.sendInTurns("x".repeat(5_000));
+    await fixture.sendSlowly("x".repeat(5_000));
     fixture.outbox.send("x", 1, () => {}, Infinity, false);
-    await fixture.sendInTurns("behind it");
+    await fixture.sendSlowly("behind it");
     expect(fixture.sink.closedWith).toBe(undefined);
   });
 
@@ -226,13 +213,13 @@ describe("a message that the queue does not limit", () => {
         false,
       );
     send(5_000);
-    await fixture.sendInTurns(...Array<string>(5).fill("x".repeat(200)));
-    expect(fixture.outcomes).toEqual([undefined, undefined, undefined, undefined, "backpressure"]);
+    await fixture.sendSlowly(...Array<string>(9).fill("x".repeat(200)));
+    expect(fixture.outcomes).toEqual([...Array(8).fill(undefined), "backpressure"]);
     send(5_000);
     expect(fixture.outbox.full).toBe(true);
     fixture.sink.bytesPerMs = 20_000;
     await fixture.clock.advance(1);
-    expect(fixture.sink.received.length).toBe(6);
+    expect(fixture.sink.received.length).toBe(10);
   });
 });
 

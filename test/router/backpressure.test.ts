@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { MESSAGES } from "../../src/link/contract.ts";
 import type { Outcome } from "../../src/lib/outcome.ts";
@@ -17,16 +18,13 @@ function send(node: FakeNode, connectionId: string, count: number, timeoutMs = 5
   return Promise.all(calls);
 }
 
-/**
- * Like `send()`, but sends each message in its own turn of the event loop. A burst within one turn is allowed
- * to exceed the outbox's limit, so with `send()` the client would not count as too slow.
- */
-async function sendInTurns(cluster: FakeCluster, node: FakeNode, count: number): Promise<Promise<Outcome>[]> {
+/** Like `send()`, but waits after each message, because a burst is allowed to exceed the outbox's limit. */
+async function sendSlowly(cluster: FakeCluster, node: FakeNode, count: number): Promise<Promise<Outcome>[]> {
   const calls: Promise<Outcome>[] = [];
   for (let index = 0; index < count; index++) {
-    const call = node.router.deliver(["bob"], `${index} `.padEnd(500, "x"));
+    const call = node.router.deliver(["bob"], `${index} `.padEnd(500, "x"), { timeoutMs: 60_000 });
     calls.push(call.then((outcomes) => outcomes.get("bob") as Outcome));
-    await cluster.clock.advance(1);
+    await cluster.clock.advance(SLOW_MS);
   }
   return calls;
 }
@@ -189,12 +187,14 @@ describe("messages to a slow client under the other policies", () => {
   test("the policy `drop` refuses new messages with the outcome `backpressure` and delivers all messages that it has accepted", async () => {
     const cluster = new FakeCluster(2, { outbox: { ...WAIT, slowConsumer: "drop" } });
     const [a, b] = [cluster.node(0), cluster.node(1)];
-    const sink = b.connect("bob", 50);
+    const sink = b.connect("bob", 0);
     await cluster.clock.advance(5);
-    const outcomes = await cluster.run(Promise.all(await sendInTurns(cluster, a, 6)));
-    expect(outcomes.slice(0, 3)).toEqual(["delivered", "delivered", "delivered"]);
-    expect(outcomes.slice(3)).toEqual(["backpressure", "backpressure", "backpressure"]);
-    expect(numbers(sink.received)).toEqual([0, 1, 2]);
+    const calls = await sendSlowly(cluster, a, 8);
+    sink.bytesPerMs = 50;
+    const outcomes = await cluster.run(Promise.all(calls));
+    // Three messages fill the outbox, and three more may wait behind them.
+    expect(outcomes).toEqual([...Array(6).fill("delivered"), "backpressure", "backpressure"]);
+    expect(numbers(sink.received)).toEqual([0, 1, 2, 3, 4, 5]);
   });
 
   test("the policy `close` closes the connection with 4008, and all unsent messages end with the outcome `closed`", async () => {
@@ -202,11 +202,11 @@ describe("messages to a slow client under the other policies", () => {
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const sink = b.connect("bob", 0);
     await cluster.clock.advance(5);
-    const outcomes = await sendInTurns(cluster, a, 6);
+    const outcomes = await sendSlowly(cluster, a, 7);
     await cluster.clock.advance(5);
     expect(sink.closedWith?.code).toBe(4008);
     b.disconnect("bob");
-    expect(await cluster.run(Promise.all(outcomes))).toEqual(Array<Outcome>(6).fill("closed"));
+    expect(await cluster.run(Promise.all(outcomes))).toEqual(Array<Outcome>(7).fill("closed"));
     expect(b.outboxes.counters.queuedBytes).toBe(0);
   });
 });

@@ -86,9 +86,9 @@ describe("a message with a messageId", () => {
     const cluster = new FakeCluster(1, { outbox: { outboxBytesMax: 1_000, slowConsumer: "drop" } });
     const a = cluster.node(0);
     const sink = a.connect("alice", 0);
-    for (let count = 0; count < 3; count++) {
-      void a.router.routeMessage("alice", "x".repeat(300));
-      await cluster.clock.advance(1);
+    for (let count = 0; count < 2; count++) {
+      void a.router.routeMessage("alice", "x".repeat(1_000));
+      await cluster.clock.advance(1_000);
     }
     const options = { messageId: "m" };
     expect([...await a.router.deliver(["alice"], "y", options)]).toEqual([["alice", "backpressure"]]);
