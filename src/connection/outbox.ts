@@ -106,8 +106,13 @@ interface Entry {
  */
 export type Pace = "single" | "burst" | "delayed";
 
-/** Exists from the moment when a message fills the queue until the queue is half empty again. */
+/**
+ * Exists from the moment when a message fills the queue until the client has read that message, or until the queue
+ * is half empty.
+ */
 interface Burst {
+  /** The value of `#acceptedWeight` when the burst began. */
+  readonly beganAt: number;
   /** The weight at which the queue is full. A very long message raises it above `BURST_BYTES_MAX`. */
   weightMax: number;
   phase: "first turn" | "running" | "over";
@@ -200,8 +205,9 @@ export class Outbox implements Consumer {
    *
    * A long queue does not prove that the client is slow: messages can arrive faster than any socket sends them.
    * So a message that fills the queue begins a burst, which may queue `BURST_BYTES_MAX` bytes within `SLOW_MS`.
-   * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the queue
-   * has been half empty. A single long message is exempt like a burst, once the client has read the previous one.
+   * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the client
+   * has read the message that began this one, or once the queue has been half empty. A single long message is
+   * exempt like a burst, once the client has read the previous one.
    */
   get full(): boolean {
     const burst = this.#growingBurst;
@@ -504,7 +510,10 @@ export class Outbox implements Consumer {
     this.#queuedBytes -= entry.bytes;
     this.#counters.queuedBytes -= entry.bytes;
     this.#weight -= entry.weight;
-    if (this.#burst !== undefined && this.#isHalfEmpty) this.#burst = undefined;
+    // A sender that keeps several MiB in flight never lets the queue of a fast client become half empty.
+    if (this.#burst !== undefined && (this.#isHalfEmpty || this.#settledWeight >= this.#burst.beganAt)) {
+      this.#burst = undefined;
+    }
     this.#heldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
     this.#memory.give(entry.bytes + MESSAGE_MEMORY_BYTES);
     if (this.#roundEnd > 0 && this.#totalHeldBytes - this.#heldBytes >= this.#roundEnd) this.#tellMemory();
@@ -514,7 +523,8 @@ export class Outbox implements Consumer {
   /** Decides whether the message that has just filled the queue, and all before it, are exempt from the limit. */
   #exempt(weight: number, pace: Pace): void {
     const { outboxBytesMax } = this.options;
-    if (pace !== "single") this.#burst ??= this.#beginBurst();
+    const isFilled = this.#weight - this.#exemptWeight >= outboxBytesMax;
+    if (isFilled && pace !== "single") this.#burst ??= this.#beginBurst();
     const burst = this.#growingBurst;
     // Messages from another node queue up behind a long one, and then arrive together with its end.
     if (burst !== undefined) burst.weightMax = Math.max(burst.weightMax, weight + outboxBytesMax);
@@ -525,11 +535,16 @@ export class Outbox implements Consumer {
 
   /** The part of `#weight` that does not count towards `outboxBytesMax`. */
   get #exemptWeight(): number {
-    return Math.max(this.#exemptTo - (this.#acceptedWeight - this.#weight), 0);
+    return Math.max(this.#exemptTo - this.#settledWeight, 0);
+  }
+
+  /** The total weight of all messages that have left the queues. */
+  get #settledWeight(): number {
+    return this.#acceptedWeight - this.#weight;
   }
 
   #beginBurst(): Burst {
-    const burst: Burst = { weightMax: BURST_BYTES_MAX, phase: "first turn" };
+    const burst: Burst = { beganAt: this.#acceptedWeight, weightMax: BURST_BYTES_MAX, phase: "first turn" };
     const step = (leftMs: number): void => {
       burst.phase = leftMs > 0 ? "running" : "over";
       if (leftMs > 0 && this.#burst === burst) {

@@ -173,6 +173,25 @@ describe("a burst of messages over several turns", () => {
     expect(new Set(fixture.outcomes)).toEqual(new Set(["delivered"]));
   });
 
+  test("a fast client is not closed while a sender keeps 4 MiB in flight for several seconds", async () => {
+    const { clock, outbox, sink } = new Fixture(10_000);
+    const data = new Uint8Array(MIB / 4);
+    const send = (): void =>
+      outbox.send(data, data.byteLength, (outcome) => outcome === "delivered" && queueMicrotask(send));
+    for (let count = 0; count < 16; count++) send();
+    await clock.advance(3 * SLOW_MS);
+    expect([sink.closedWith, outbox.queuedBytes]).toEqual([undefined, 4 * MIB]);
+  });
+
+  test("a client that has read most of a burst may get the next one", async () => {
+    const fixture = new Fixture(1_000);
+    for (let count = 0; count < 12; count++) fixture.send(quarter);
+    await fixture.clock.advance(1_300);
+    await fixture.sendSlowly("behind it");
+    for (let count = 0; count < 12; count++) fixture.send(quarter);
+    expect(fixture.sink.closedWith).toBe(undefined);
+  });
+
   test("the time during which the node itself is blocked does not end a burst", async () => {
     const clock = new SimClock();
     const view = clock.view();
