@@ -100,7 +100,7 @@ interface Entry {
 /**
  * How a message affects a burst (see `Outbox.full`):
  * - `single`: it does not begin a burst.
- * - `burst`: it begins a burst if it fills the queue.
+ * - `burst`: it begins a burst if it fills the queue, or finds it full.
  * - `delayed`: the node has held it back from an earlier turn of the event loop. So it belongs to the burst even
  *   if it arrives after the burst's time is up.
  */
@@ -257,7 +257,11 @@ export class Outbox implements Consumer {
     pace: Pace = "single",
   ): void {
     const state = this.#state;
-    if (bounded && this.full) return this.#refuse(done);
+    if (bounded && this.full) {
+      // No burst has begun yet if a `single` message has filled the queue.
+      if (pace !== "single") this.#burst ??= this.#beginBurst();
+      if (this.full) return this.#refuse(done);
+    }
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
     if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");
     // `makeRoom()` evicts slow consumers, so it may have closed this outbox.

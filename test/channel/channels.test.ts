@@ -313,6 +313,22 @@ describe("channels", () => {
     },
   );
 
+  test("with slowConsumer wait, a fast subscriber gets a burst of publications between direct messages", async () => {
+    await using it = await world({ slowConsumer: "wait", outboxBytesMax: 1_000 });
+    const { sim, a } = it;
+    const bob = a.connect("bob", 1_000_000);
+    const room = a.cluster.channel("news");
+    await sim.settle(room.add("bob"));
+    const sent: Promise<unknown>[] = [];
+    for (let count = 0; count < 10; count++) {
+      await room.publish("x");
+      sent.push(a.cluster.routeMessage("bob", "x".repeat(400)));
+    }
+    await sim.settle(Promise.all(sent));
+    await sim.clock.advance(10);
+    expect(bob.received).toHaveLength(20);
+  });
+
   test.each(["close", "drop", "wait"] as const)(
     "with slowConsumer %s, a fast subscriber gets a burst of joins that exceeds outboxBytesMax",
     async (slowConsumer) => {
