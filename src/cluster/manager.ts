@@ -453,8 +453,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     // Uses `then()` because `await frame` would keep the original reply in memory, even after the code below
     // has replaced that reply with a short error.
     return frame.then(async (reply) => {
-      // Any client can cause errors, so they must not begin a burst.
-      if (!outbox.sendReply(reply, isErrorReply(reply) ? "single" : pace)) {
+      // Any client can cause errors, so they must not prolong a burst.
+      if (!outbox.sendReply(reply, isErrorReply(reply) ? "burst" : pace)) {
         // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
         // exhaust memory.
         reply = withoutData(reply);

@@ -368,18 +368,18 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("refused members() calls do not let a client that never reads exceed outboxBytesMax", async () => {
+  test("refused members() calls do not let a client that never reads prolong a burst", async () => {
     const sim = new SimCluster(3);
-    const node = await sim.node("a", { outboxBytesMax: 10_000 });
+    const node = await sim.node("a", { outboxBytesMax: 1_000 });
     const sink = new FakeSink(node.clock, 0);
     const eve = openClient(node.cluster, "eve", {
       isSdk: true,
       handlers: { authorize: () => false },
       socket: Object.assign(sink, { terminate() {} }),
     });
-    for (let number = 0; number < 100; number++) {
+    for (let number = 0; number < 40; number++) {
       eve.message(encodeRequest({ ...request(TOPIC.members, "room"), number }));
-      await sim.clock.advance(1);
+      await sim.clock.advance(100);
     }
     expect(sink.closedWith?.code).toBe(4008);
     eve.close(1000, "");

@@ -361,6 +361,17 @@ describe("channels", () => {
     },
   );
 
+  test("a fast client stays connected when many of its requests fail at once", async () => {
+    await using it = await world({ outboxBytesMax: 1_000 });
+    const { sim, a } = it;
+    const bob = a.connectSdk("bob", 1_000_000);
+    const error = new FlotillaError("handler-failed", "the database is down");
+    const replies = Array.from({ length: 20 }, (_, number) => Promise.resolve(encodeReply(number, error)));
+    await sim.settle(Promise.all(replies.map((reply) => a.cluster.serving.reply("bob", bob, reply))));
+    await sim.clock.advance(10);
+    expect([bob.closedWith, bob.received.length]).toEqual([undefined, 20]);
+  });
+
   test.each(["joins", "a partition"])(
     "an SDK client whose outbox was full during %s is told once that it has missed something",
     async (event) => {

@@ -525,12 +525,12 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a burst grows after its first turn only while half of the node's memory is free",
   },
   {
-    harm: "a client without any rights makes a node queue megabytes of errors",
+    harm: "a client without any rights makes a node queue errors for longer than one burst",
     file: "src/cluster/manager.ts",
-    guard: 'isErrorReply(reply) ? "single" : pace',
+    guard: 'isErrorReply(reply) ? "burst" : pace',
     instead: "pace",
     testFile: "test/channel/bad_input.test.ts",
-    testName: "refused members() calls do not let a client that never reads exceed outboxBytesMax",
+    testName: "refused members() calls do not let a client that never reads prolong a burst",
   },
   {
     harm: "clients without any rights overload a node with requests for member lists",
