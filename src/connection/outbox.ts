@@ -115,7 +115,9 @@ interface Burst {
   readonly beganAt: number;
   /** The weight at which the queue is full. A very long message raises it above `BURST_BYTES_MAX`. */
   weightMax: number;
-  phase: "first turn" | "running" | "over";
+  isOver: boolean;
+  /** The value of `Outbox.leftBytes` one to two steps ago. Undefined in the burst's first turn of the event loop. */
+  earlierLeftBytes?: number;
 }
 
 /**
@@ -548,25 +550,29 @@ export class Outbox implements Consumer {
   }
 
   #beginBurst(): Burst {
-    const burst: Burst = { beganAt: this.#acceptedWeight, weightMax: BURST_BYTES_MAX, phase: "first turn" };
+    const burst: Burst = { beganAt: this.#acceptedWeight, weightMax: BURST_BYTES_MAX, isOver: false };
+    let { leftBytes } = this;
     const step = (leftMs: number): void => {
-      burst.phase = leftMs > 0 ? "running" : "over";
-      if (leftMs > 0 && this.#burst === burst) {
-        this.#clock.timer(BURST_STEP_MS, () => step(leftMs - BURST_STEP_MS));
-      }
+      burst.isOver = leftMs <= 0;
+      if (burst.isOver || this.#burst !== burst) return;
+      burst.earlierLeftBytes = leftBytes;
+      leftBytes = this.leftBytes;
+      this.#clock.timer(BURST_STEP_MS, () => step(leftMs - BURST_STEP_MS));
     };
     this.#clock.timer(0, () => step(SLOW_MS));
     return burst;
   }
 
   /**
-   * The burst, if it still takes messages. After its first turn, it needs half of the node's memory to be free.
-   * Otherwise, a few clients that never read could use up the memory before they count as slow.
+   * The burst, if it still takes messages. After its first turn, either half of the node's memory must be free, or
+   * the socket must keep taking data. Otherwise, a few clients that never read could use up the memory before they
+   * count as slow.
    */
   get #growingBurst(): Burst | undefined {
     const burst = this.#burst;
-    if (burst === undefined || burst.phase === "over") return undefined;
-    return burst.phase === "first turn" || this.#memory.used <= this.#memory.bytesMax / 2 ? burst : undefined;
+    if (burst === undefined || burst.isOver) return undefined;
+    if (this.#memory.used <= this.#memory.bytesMax / 2) return burst;
+    return this.leftBytes > (burst.earlierLeftBytes ?? -1) ? burst : undefined;
   }
 
   #tellClosed(): void {

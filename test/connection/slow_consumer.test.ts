@@ -207,9 +207,29 @@ describe("a burst of messages over several turns", () => {
     expect(sink.closedWith).toBe(undefined);
   });
 
-  test("a burst grows after its first turn only while half of the node's memory is free", async () => {
+  test("a burst for a client that never reads grows only while half of the node's memory is free", async () => {
     expect(await mebibytesUntilClosed(new Fixture(0, {}, 10 * MIB), 1)).toBe(4.75 + 1);
   });
+
+  test.each([
+    ["keeps reading", undefined],
+    ["stops reading", 4008],
+  ])(
+    "while others hold half of the memory, a burst grows only if the client reads: it %s",
+    async (_, code) => {
+      const clock = new SimClock();
+      const node = new Outboxes(clock, { clientBytesMax: 80 * MIB });
+      node.memory.add(21 * MIB);
+      const sink = new FakeSink(clock, 1_000);
+      const outbox = node.open(sink);
+      for (let count = 0; count < 40; count++) {
+        outbox.send(quarter, quarter.length, () => {});
+        if (count === 10 && code !== undefined) sink.bytesPerMs = 0;
+        await clock.advance(10);
+      }
+      expect(sink.closedWith?.code).toBe(code);
+    },
+  );
 });
 
 describe("a message that the queue does not limit", () => {

@@ -522,7 +522,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#memory.used <= this.#memory.bytesMax / 2",
     instead: "true",
     testFile: "test/connection/slow_consumer.test.ts",
-    testName: "a burst grows after its first turn only while half of the node's memory is free",
+    testName: "a burst for a client that never reads grows only while half of the node's memory is free",
   },
   {
     harm: "a client without any rights makes a node queue errors for longer than one burst",
