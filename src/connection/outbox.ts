@@ -111,8 +111,8 @@ export type Pace = "single" | "burst" | "delayed";
  * is half empty.
  */
 interface Burst {
-  /** The value of `#acceptedWeight` when the burst began. */
-  readonly beganAt: number;
+  /** The value of `#settledWeight` once the client has read the message that began the burst. */
+  readAt: number;
   /** The weight at which the queue is full. A very long message raises it above `BURST_BYTES_MAX`. */
   weightMax: number;
   isOver: boolean;
@@ -413,6 +413,8 @@ export class Outbox implements Consumer {
   }
 
   #refuse(done: (outcome: SendOutcome) => void): void {
+    // The client is too slow. Further bursts would only keep its queue long, so it must catch up first.
+    if (this.#burst !== undefined) this.#burst.readAt = Infinity;
     if (this.options.slowConsumer !== "close" || this.departing) return done("backpressure");
     this.retire();
     this.#counters.slowConsumers++;
@@ -517,7 +519,7 @@ export class Outbox implements Consumer {
     this.#counters.queuedBytes -= entry.bytes;
     this.#weight -= entry.weight;
     // A sender that keeps several MiB in flight never lets the queue of a fast client become half empty.
-    if (this.#burst !== undefined && (this.#isHalfEmpty || this.#settledWeight >= this.#burst.beganAt)) {
+    if (this.#burst !== undefined && (this.#isHalfEmpty || this.#settledWeight >= this.#burst.readAt)) {
       this.#burst = undefined;
     }
     this.#heldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
@@ -550,7 +552,7 @@ export class Outbox implements Consumer {
   }
 
   #beginBurst(): Burst {
-    const burst: Burst = { beganAt: this.#acceptedWeight, weightMax: BURST_BYTES_MAX, isOver: false };
+    const burst: Burst = { readAt: this.#acceptedWeight, weightMax: BURST_BYTES_MAX, isOver: false };
     let { leftBytes } = this;
     const step = (leftMs: number): void => {
       burst.isOver = leftMs <= 0;

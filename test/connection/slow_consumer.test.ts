@@ -192,6 +192,17 @@ describe("a burst of messages over several turns", () => {
     expect(fixture.sink.closedWith).toBe(undefined);
   });
 
+  test("under the policy `drop`, a client that keeps losing messages gets no further bursts", async () => {
+    const fixture = new Fixture(1_000, { slowConsumer: "drop" });
+    let longest = 0;
+    for (let tenth = 0; tenth < 200; tenth++) {
+      fixture.send(quarter);
+      if (tenth >= 120) longest = Math.max(longest, fixture.outbox.queuedBytes);
+      await fixture.clock.advance(100);
+    }
+    expect(longest).toBeLessThanOrEqual(1.25 * MIB);
+  });
+
   test("the time during which the node itself is blocked does not end a burst", async () => {
     const clock = new SimClock();
     const view = clock.view();
