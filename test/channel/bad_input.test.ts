@@ -11,6 +11,7 @@ import {
   type RequestFrame,
   TOPIC,
 } from "../../src/client_protocol.ts";
+import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
@@ -36,6 +37,12 @@ function request(topic: number, data: string | Uint8Array<ArrayBuffer>): Request
 /** Connects a client without an identity to `node`, and returns the handler of its channel requests. */
 function clientOf(node: SimClusterNode, id: string, authorize?: RouteOptions["authorize"]): ClientChannels {
   return new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), copyIdentity({}));
+}
+
+/** Begins a burst with one message to a client that is not reading, and waits until the burst's time is up. */
+async function useUpBurst(sim: SimCluster, node: SimClusterNode, id: string, bytes: number): Promise<void> {
+  void node.cluster.routeMessage(id, "x".repeat(bytes));
+  await sim.clock.advance(SLOW_MS);
 }
 
 describe("a client", () => {
@@ -352,17 +359,19 @@ describe("a client", () => {
     await sim.settle(
       Promise.all(rooms.flatMap((room) => ids.map((id) => node.cluster.channel(room).add(id, { info })))),
     );
-    const sink = new FakeSink(node.clock, 10_000);
+    const sink = new FakeSink(node.clock, 0);
     const alice = openClient(node.cluster, "alice", {
       isSdk: true,
       socket: Object.assign(sink, { terminate() {} }),
     });
     sink.onDrain = () => alice.drain?.();
+    await useUpBurst(sim, node, "alice", 2_000_000);
+    sink.bytesPerMs = 10_000;
     rooms.forEach((room, number) =>
       alice.message(encodeRequest({ ...request(TOPIC.members, room), number }))
     );
     await sim.clock.advance(1_000);
-    const lists = sink.received.filter(({ length }) => length > 1_000_000);
+    const lists = sink.received.filter((data) => typeof data !== "string" && data.length > 1_000_000);
     expect([sink.closedWith, lists.length]).toEqual([undefined, 4]);
     alice.close(1000, "");
     await sim.stop();
@@ -441,12 +450,14 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { outboxBytesMax: 10_000 });
     const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
-    const [distant] = ids.map((id, index) => node.connect(id, index === 0 ? 100 : Infinity)) as [FakeSink];
+    const [distant] = ids.map((id, index) => node.connect(id, index === 0 ? 0 : Infinity)) as [FakeSink];
     const room = node.cluster.channel("room");
     await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+    await useUpBurst(sim, node, "client-0", 10_000);
+    distant.bytesPerMs = 100;
     await sim.settle(Promise.all(Array.from({ length: 200 }, () => room.publish("x".repeat(100)))));
-    await sim.clock.advance(200);
-    expect([distant.closedWith, distant.received.length]).toEqual([undefined, 200]);
+    await sim.clock.advance(400);
+    expect([distant.closedWith, distant.received.length]).toEqual([undefined, 1 + 200]);
     await sim.stop();
   });
 
@@ -457,19 +468,21 @@ describe("a client", () => {
     const ids = Array.from({ length: 300 }, (_, index) => `client-${index}`);
     for (const id of ids) node.connect(id);
     await sim.settle(Promise.all(ids.map((id) => node.cluster.channel("room").add(id))));
-    const alice = node.connect("alice", 100);
+    const alice = node.connect("alice", 0);
     await sim.settle(
       new ClientChannels(node.cluster.serving, undefined, "alice", alice, copyIdentity({})).subscribe(
         "room",
         true,
       ),
     );
+    await useUpBurst(sim, node, "alice", 10_000);
+    alice.bytesPerMs = 100;
     while (ids.length > 0) {
       for (const id of ids.splice(0, 100)) node.cluster.unregisterConnection(id);
       await sim.clock.advance(1);
     }
     await sim.clock.advance(1_000);
-    expect([alice.closedWith, alice.received.length]).toEqual([undefined, 300]);
+    expect([alice.closedWith, alice.received.length]).toEqual([undefined, 1 + 300]);
     await sim.stop();
   });
 

@@ -203,6 +203,31 @@ describe("a burst of messages over several turns", () => {
     expect(longest).toBeLessThanOrEqual(1.25 * MIB);
   });
 
+  test("the next burst can begin once the queue is half empty", async () => {
+    const fixture = new Fixture(0);
+    await fixture.sendSlowly(quarter, quarter, quarter, quarter);
+    fixture.sink.bytesPerMs = MIB / 4;
+    await fixture.clock.advance(3);
+    fixture.sink.bytesPerMs = 0;
+    expect(await mebibytesUntilClosed(fixture, 10)).toBe(16 - 0.25);
+  });
+
+  test("messages that the node has held back prolong a burst only until 16 MiB are queued", async () => {
+    const { clock, outbox } = new Fixture(0, { slowConsumer: "drop" });
+    const data = new Uint8Array(MIB / 4);
+    for (let count = 0; count < 100; count++) {
+      outbox.sendOnce(data, data.byteLength, () => {}, "delayed");
+      await clock.advance(100);
+    }
+    expect(outbox.queuedBytes / MIB).toBe(15.75 + 1);
+  });
+
+  test("in its first turn, a burst may use more than half of the node's memory", () => {
+    const fixture = new Fixture(0, {}, 10 * MIB);
+    for (let count = 0; count < 36; count++) fixture.send(quarter);
+    expect(fixture.outbox.queuedBytes).toBe(9 * MIB);
+  });
+
   test("the time during which the node itself is blocked does not end a burst", async () => {
     const clock = new SimClock();
     const view = clock.view();

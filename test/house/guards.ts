@@ -525,6 +525,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a burst for a client that never reads grows only while half of the node's memory is free",
   },
   {
+    harm: "a client that never reads makes a node queue presence events without a limit",
+    file: "src/connection/outbox.ts",
+    guard: 'pace === "delayed" && this.#weight <= BURST_BYTES_MAX',
+    instead: 'pace === "delayed"',
+    testFile: "test/connection/slow_consumer.test.ts",
+    testName: "messages that the node has held back prolong a burst only until 16 MiB are queued",
+  },
+  {
     harm: "a client without any rights makes a node queue errors for longer than one burst",
     file: "src/cluster/manager.ts",
     guard: 'isErrorReply(reply) ? "burst" : pace',
