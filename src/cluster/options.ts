@@ -167,8 +167,7 @@ export interface ClusterOptions {
   readonly clientBytesMax?: number | undefined;
   /**
    * The maximum number of message bytes queued for one client, not counting one burst. Default 1 MiB. A burst begins
-   * when the queue reaches this limit. For one second, the queue may then grow to 16 MiB, or by one message of any
-   * permitted size.
+   * when the queue reaches this limit. It takes further messages for one second, or until 16 MiB are queued.
    */
   readonly outboxBytesMax?: number | undefined;
   /**

@@ -31,7 +31,7 @@ export type SlowConsumerPolicy = "close" | "drop" | "wait";
 export interface OutboxOptions {
   /**
    * The maximum number of bytes queued for one client, including those in the socket's buffer. Default 1 MiB.
-   * A burst may exceed the limit, up to 16 MiB: see `Outbox.full`.
+   * One burst of up to 16 MiB does not count: see `Outbox.full`.
    */
   readonly outboxBytesMax: number;
   /**
@@ -113,8 +113,6 @@ export type Pace = "single" | "burst" | "delayed";
 interface Burst {
   /** The value of `#settledWeight` once the client has read the message that began the burst. */
   readAt: number;
-  /** The weight at which the queue is full. A very long message raises it above `BURST_BYTES_MAX`. */
-  weightMax: number;
   isOver: boolean;
   /** The value of `Outbox.leftBytes` one to two steps ago. Undefined in the burst's first turn of the event loop. */
   earlierLeftBytes?: number;
@@ -212,8 +210,7 @@ export class Outbox implements Consumer {
    * exempt like a burst, once the client has read the previous one.
    */
   get full(): boolean {
-    const burst = this.#growingBurst;
-    if (burst !== undefined) return this.#weight >= burst.weightMax;
+    if (this.#weight < BURST_BYTES_MAX && this.#isBurstGrowing) return false;
     if (this.#exemptWeight === 0) this.#exemptTo = this.#longTo;
     return this.#weight - this.#exemptWeight >= this.options.outboxBytesMax;
   }
@@ -532,11 +529,10 @@ export class Outbox implements Consumer {
   #exempt(weight: number, pace: Pace): void {
     const { outboxBytesMax } = this.options;
     const isFilled = this.#weight - this.#exemptWeight >= outboxBytesMax;
-    if (isFilled && pace !== "single") this.#burst ??= this.#beginBurst();
-    const burst = this.#growingBurst;
-    // Messages from another node queue up behind a long one, and then arrive together with its end.
-    if (burst !== undefined) burst.weightMax = Math.max(burst.weightMax, weight + outboxBytesMax);
-    const isInBurst = burst !== undefined || (pace === "delayed" && this.#weight <= BURST_BYTES_MAX);
+    const begins = isFilled && pace !== "single" && this.#burst === undefined;
+    if (begins) this.#burst = this.#beginBurst();
+    const hadRoom = this.#weight - weight < BURST_BYTES_MAX;
+    const isInBurst = begins || (hadRoom && (pace === "delayed" || this.#isBurstGrowing));
     if (isInBurst) this.#exemptTo = this.#acceptedWeight;
     else if (weight >= outboxBytesMax) this.#longTo = this.#acceptedWeight;
   }
@@ -552,7 +548,7 @@ export class Outbox implements Consumer {
   }
 
   #beginBurst(): Burst {
-    const burst: Burst = { readAt: this.#acceptedWeight, weightMax: BURST_BYTES_MAX, isOver: false };
+    const burst: Burst = { readAt: this.#acceptedWeight, isOver: false };
     let { leftBytes } = this;
     const step = (leftMs: number): void => {
       burst.isOver = leftMs <= 0;
@@ -566,15 +562,15 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * The burst, if it still takes messages. After its first turn, either half of the node's memory must be free, or
+   * Whether a burst still takes messages. After its first turn, either half of the node's memory must be free, or
    * the socket must keep taking data. Otherwise, a few clients that never read could use up the memory before they
    * count as slow.
    */
-  get #growingBurst(): Burst | undefined {
+  get #isBurstGrowing(): boolean {
     const burst = this.#burst;
-    if (burst === undefined || burst.isOver) return undefined;
-    if (this.#memory.used <= this.#memory.bytesMax / 2) return burst;
-    return this.leftBytes > (burst.earlierLeftBytes ?? -1) ? burst : undefined;
+    if (burst === undefined || burst.isOver) return false;
+    if (this.#memory.used <= this.#memory.bytesMax / 2) return true;
+    return this.leftBytes > (burst.earlierLeftBytes ?? -1);
   }
 
   #tellClosed(): void {

@@ -282,8 +282,8 @@ describe("a node of the cluster", () => {
     node.cluster.registerConnection("alice", {}, sink);
     const leaving = node.cluster.shutdown();
     await sim.clock.runUntil(() => sink.received.length === 1);
-    // Three of these replies fill the largest burst.
-    const long = "x".repeat(6_000_000);
+    // Two of these replies fill the largest burst, and the third fills the queue behind it.
+    const long = "x".repeat(9_000_000);
     for (const [number, data] of [long, long, long, long, "paid"].entries()) {
       void node.cluster.reply("alice", sink, Promise.resolve(encodeReply(number, data)));
       await sim.clock.advance(1);

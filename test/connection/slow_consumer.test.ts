@@ -126,10 +126,21 @@ describe("a burst of messages in one turn", () => {
     },
   );
 
-  test("a client counts as too slow after a burst of more than 16 MiB", () => {
+  test("a short message may wait behind two long ones that exceed 16 MiB together", async () => {
+    const fixture = new Fixture(100_000);
+    const long = "x".repeat(9_000_000);
+    for (let index = 0; index < 2; index++) fixture.send(long);
+    await fixture.clock.advance(1);
+    await fixture.sendSlowly("behind it");
+    expect(fixture.outcomes).toEqual(["delivered", "delivered", "delivered"]);
+  });
+
+  test("a client counts as too slow when outboxBytesMax bytes wait behind a burst of 16 MiB", () => {
     const fixture = new Fixture(0, options);
     const long = "x".repeat(4 * 1_048_576);
     for (let index = 0; index < 5; index++) fixture.send(long);
+    expect(fixture.sink.closedWith).toBe(undefined);
+    fixture.send("too much");
     expect(fixture.sink.closedWith?.code).toBe(4008);
   });
 });
@@ -149,7 +160,7 @@ describe("a burst of messages over several turns", () => {
   }
 
   test("a burst may queue 16 MiB, even if the socket takes no data meanwhile", async () => {
-    expect(await mebibytesUntilClosed(new Fixture(0), 10)).toBe(16);
+    expect(await mebibytesUntilClosed(new Fixture(0), 10)).toBe(16 + 1);
   });
 
   test("a burst ends after one second, and outboxBytesMax more bytes may wait behind it", async () => {
@@ -209,7 +220,7 @@ describe("a burst of messages over several turns", () => {
     fixture.sink.bytesPerMs = MIB / 4;
     await fixture.clock.advance(3);
     fixture.sink.bytesPerMs = 0;
-    expect(await mebibytesUntilClosed(fixture, 10)).toBe(16 - 0.25);
+    expect(await mebibytesUntilClosed(fixture, 10)).toBe(16 + 1 - 0.25);
   });
 
   test("messages that the node has held back prolong a burst only until 16 MiB are queued", async () => {
@@ -219,7 +230,7 @@ describe("a burst of messages over several turns", () => {
       outbox.sendOnce(data, data.byteLength, () => {}, "delayed");
       await clock.advance(100);
     }
-    expect(outbox.queuedBytes / MIB).toBe(15.75 + 1);
+    expect(outbox.queuedBytes / MIB).toBe(16 + 1);
   });
 
   test("in its first turn, a burst may use more than half of the node's memory", () => {

@@ -527,8 +527,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that never reads makes a node queue presence events without a limit",
     file: "src/connection/outbox.ts",
-    guard: 'pace === "delayed" && this.#weight <= BURST_BYTES_MAX',
-    instead: 'pace === "delayed"',
+    guard: "this.#weight - weight < BURST_BYTES_MAX",
+    instead: "true",
     testFile: "test/connection/slow_consumer.test.ts",
     testName: "messages that the node has held back prolong a burst only until 16 MiB are queued",
   },
