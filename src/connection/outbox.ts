@@ -204,7 +204,7 @@ export class Outbox implements Consumer {
    * Whether the outbox has no room for another message, because `outboxBytesMax` bytes are queued.
    *
    * A long queue does not prove that the client is slow: messages can arrive faster than any socket sends them.
-   * So a message that fills the queue begins a burst, which may queue `BURST_BYTES_MAX` bytes within `SLOW_MS`.
+   * So a message that fills the queue begins a burst, which lasts `SLOW_MS` or until `BURST_BYTES_MAX` bytes wait.
    * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the client
    * has read the message that began this one, or once the queue has been half empty. A single long message is
    * exempt like a burst, once the client has read the previous one.
