@@ -31,7 +31,7 @@ export type SlowConsumerPolicy = "close" | "drop" | "wait";
 export interface OutboxOptions {
   /**
    * The maximum number of bytes queued for one client, including those in the socket's buffer. Default 1 MiB.
-   * A burst may exceed the limit, up to 16 MiB: see `Outbox.full`.
+   * One burst of up to 16 MiB does not count: see `Outbox.full`.
    */
   readonly outboxBytesMax: number;
   /**
@@ -100,17 +100,22 @@ interface Entry {
 /**
  * How a message affects a burst (see `Outbox.full`):
  * - `single`: it does not begin a burst.
- * - `burst`: it begins a burst if it fills the queue.
+ * - `burst`: it begins a burst if it fills the queue, or finds it full.
  * - `delayed`: the node has held it back from an earlier turn of the event loop. So it belongs to the burst even
  *   if it arrives after the burst's time is up.
  */
 export type Pace = "single" | "burst" | "delayed";
 
-/** Exists from the moment when a message fills the queue until the queue is half empty again. */
+/**
+ * Exists from the moment when a message fills the queue until the client has read that message, or until the queue
+ * is half empty.
+ */
 interface Burst {
-  /** The weight at which the queue is full. A very long message raises it above `BURST_BYTES_MAX`. */
-  weightMax: number;
-  phase: "first turn" | "running" | "over";
+  /** The value of `#settledWeight` once the client has read the message that began the burst. */
+  readAt: number;
+  isOver: boolean;
+  /** The value of `Outbox.leftBytes` one to two steps ago. Undefined in the burst's first turn of the event loop. */
+  earlierLeftBytes?: number;
 }
 
 /**
@@ -199,13 +204,13 @@ export class Outbox implements Consumer {
    * Whether the outbox has no room for another message, because `outboxBytesMax` bytes are queued.
    *
    * A long queue does not prove that the client is slow: messages can arrive faster than any socket sends them.
-   * So a message that fills the queue begins a burst, which may queue `BURST_BYTES_MAX` bytes within `SLOW_MS`.
-   * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the queue
-   * has been half empty. A single long message is exempt like a burst, once the client has read the previous one.
+   * So a message that fills the queue begins a burst, which lasts `SLOW_MS` or until `BURST_BYTES_MAX` bytes wait.
+   * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the client
+   * has read the message that began this one, or once the queue has been half empty. A single long message is
+   * exempt like a burst, once the client has read the previous one.
    */
   get full(): boolean {
-    const burst = this.#growingBurst;
-    if (burst !== undefined) return this.#weight >= burst.weightMax;
+    if (this.#weight < BURST_BYTES_MAX && this.#isBurstGrowing) return false;
     if (this.#exemptWeight === 0) this.#exemptTo = this.#longTo;
     return this.#weight - this.#exemptWeight >= this.options.outboxBytesMax;
   }
@@ -251,7 +256,11 @@ export class Outbox implements Consumer {
     pace: Pace = "single",
   ): void {
     const state = this.#state;
-    if (bounded && this.full) return this.#refuse(done);
+    if (bounded && this.full) {
+      // No burst has begun yet if a `single` message has filled the queue.
+      if (pace !== "single") this.#burst ??= this.#beginBurst();
+      if (this.full) return this.#refuse(done);
+    }
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
     if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");
     // `makeRoom()` evicts slow consumers, so it may have closed this outbox.
@@ -401,6 +410,8 @@ export class Outbox implements Consumer {
   }
 
   #refuse(done: (outcome: SendOutcome) => void): void {
+    // The client is too slow. Further bursts would only keep its queue long, so it must catch up first.
+    if (this.#burst !== undefined) this.#burst.readAt = Infinity;
     if (this.options.slowConsumer !== "close" || this.departing) return done("backpressure");
     this.retire();
     this.#counters.slowConsumers++;
@@ -504,7 +515,10 @@ export class Outbox implements Consumer {
     this.#queuedBytes -= entry.bytes;
     this.#counters.queuedBytes -= entry.bytes;
     this.#weight -= entry.weight;
-    if (this.#burst !== undefined && this.#isHalfEmpty) this.#burst = undefined;
+    // A sender that keeps several MiB in flight never lets the queue of a fast client become half empty.
+    if (this.#burst !== undefined && (this.#isHalfEmpty || this.#settledWeight >= this.#burst.readAt)) {
+      this.#burst = undefined;
+    }
     this.#heldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
     this.#memory.give(entry.bytes + MESSAGE_MEMORY_BYTES);
     if (this.#roundEnd > 0 && this.#totalHeldBytes - this.#heldBytes >= this.#roundEnd) this.#tellMemory();
@@ -514,40 +528,49 @@ export class Outbox implements Consumer {
   /** Decides whether the message that has just filled the queue, and all before it, are exempt from the limit. */
   #exempt(weight: number, pace: Pace): void {
     const { outboxBytesMax } = this.options;
-    if (pace !== "single") this.#burst ??= this.#beginBurst();
-    const burst = this.#growingBurst;
-    // Messages from another node queue up behind a long one, and then arrive together with its end.
-    if (burst !== undefined) burst.weightMax = Math.max(burst.weightMax, weight + outboxBytesMax);
-    const isInBurst = burst !== undefined || (pace === "delayed" && this.#weight <= BURST_BYTES_MAX);
+    const isFilled = this.#weight - this.#exemptWeight >= outboxBytesMax;
+    const begins = isFilled && pace !== "single" && this.#burst === undefined;
+    if (begins) this.#burst = this.#beginBurst();
+    const hadRoom = this.#weight - weight < BURST_BYTES_MAX;
+    const isInBurst = begins || (hadRoom && (pace === "delayed" || this.#isBurstGrowing));
     if (isInBurst) this.#exemptTo = this.#acceptedWeight;
     else if (weight >= outboxBytesMax) this.#longTo = this.#acceptedWeight;
   }
 
   /** The part of `#weight` that does not count towards `outboxBytesMax`. */
   get #exemptWeight(): number {
-    return Math.max(this.#exemptTo - (this.#acceptedWeight - this.#weight), 0);
+    return Math.max(this.#exemptTo - this.#settledWeight, 0);
+  }
+
+  /** The total weight of all messages that have left the queues. */
+  get #settledWeight(): number {
+    return this.#acceptedWeight - this.#weight;
   }
 
   #beginBurst(): Burst {
-    const burst: Burst = { weightMax: BURST_BYTES_MAX, phase: "first turn" };
+    const burst: Burst = { readAt: this.#acceptedWeight, isOver: false };
+    let { leftBytes } = this;
     const step = (leftMs: number): void => {
-      burst.phase = leftMs > 0 ? "running" : "over";
-      if (leftMs > 0 && this.#burst === burst) {
-        this.#clock.timer(BURST_STEP_MS, () => step(leftMs - BURST_STEP_MS));
-      }
+      burst.isOver = leftMs <= 0;
+      if (burst.isOver || this.#burst !== burst) return;
+      burst.earlierLeftBytes = leftBytes;
+      leftBytes = this.leftBytes;
+      this.#clock.timer(BURST_STEP_MS, () => step(leftMs - BURST_STEP_MS));
     };
     this.#clock.timer(0, () => step(SLOW_MS));
     return burst;
   }
 
   /**
-   * The burst, if it still takes messages. After its first turn, it needs half of the node's memory to be free.
-   * Otherwise, a few clients that never read could use up the memory before they count as slow.
+   * Whether a burst still takes messages. After its first turn, either half of the node's memory must be free, or
+   * the socket must keep taking data. Otherwise, a few clients that never read could use up the memory before they
+   * count as slow.
    */
-  get #growingBurst(): Burst | undefined {
+  get #isBurstGrowing(): boolean {
     const burst = this.#burst;
-    if (burst === undefined || burst.phase === "over") return undefined;
-    return burst.phase === "first turn" || this.#memory.used <= this.#memory.bytesMax / 2 ? burst : undefined;
+    if (burst === undefined || burst.isOver) return false;
+    if (this.#memory.used <= this.#memory.bytesMax / 2) return true;
+    return this.leftBytes > (burst.earlierLeftBytes ?? -1);
   }
 
   #tellClosed(): void {

@@ -126,10 +126,21 @@ describe("a burst of messages in one turn", () => {
     },
   );
 
-  test("a client counts as too slow after a burst of more than 16 MiB", () => {
+  test("a short message may wait behind two long ones that exceed 16 MiB together", async () => {
+    const fixture = new Fixture(100_000);
+    const long = "x".repeat(9_000_000);
+    for (let index = 0; index < 2; index++) fixture.send(long);
+    await fixture.clock.advance(1);
+    await fixture.sendSlowly("behind it");
+    expect(fixture.outcomes).toEqual(["delivered", "delivered", "delivered"]);
+  });
+
+  test("a client counts as too slow when outboxBytesMax bytes wait behind a burst of 16 MiB", () => {
     const fixture = new Fixture(0, options);
     const long = "x".repeat(4 * 1_048_576);
     for (let index = 0; index < 5; index++) fixture.send(long);
+    expect(fixture.sink.closedWith).toBe(undefined);
+    fixture.send("too much");
     expect(fixture.sink.closedWith?.code).toBe(4008);
   });
 });
@@ -149,7 +160,7 @@ describe("a burst of messages over several turns", () => {
   }
 
   test("a burst may queue 16 MiB, even if the socket takes no data meanwhile", async () => {
-    expect(await mebibytesUntilClosed(new Fixture(0), 10)).toBe(16);
+    expect(await mebibytesUntilClosed(new Fixture(0), 10)).toBe(16 + 1);
   });
 
   test("a burst ends after one second, and outboxBytesMax more bytes may wait behind it", async () => {
@@ -173,6 +184,61 @@ describe("a burst of messages over several turns", () => {
     expect(new Set(fixture.outcomes)).toEqual(new Set(["delivered"]));
   });
 
+  test("a fast client is not closed while a sender keeps 4 MiB in flight for several seconds", async () => {
+    const { clock, outbox, sink } = new Fixture(10_000);
+    const data = new Uint8Array(MIB / 4);
+    const send = (): void =>
+      outbox.send(data, data.byteLength, (outcome) => outcome === "delivered" && queueMicrotask(send));
+    for (let count = 0; count < 16; count++) send();
+    await clock.advance(3 * SLOW_MS);
+    expect([sink.closedWith, outbox.queuedBytes]).toEqual([undefined, 4 * MIB]);
+  });
+
+  test("a client that has read most of a burst may get the next one", async () => {
+    const fixture = new Fixture(1_000);
+    for (let count = 0; count < 12; count++) fixture.send(quarter);
+    await fixture.clock.advance(1_300);
+    await fixture.sendSlowly("behind it");
+    for (let count = 0; count < 12; count++) fixture.send(quarter);
+    expect(fixture.sink.closedWith).toBe(undefined);
+  });
+
+  test("under the policy `drop`, a client that keeps losing messages gets no further bursts", async () => {
+    const fixture = new Fixture(1_000, { slowConsumer: "drop" });
+    let longest = 0;
+    for (let tenth = 0; tenth < 200; tenth++) {
+      fixture.send(quarter);
+      if (tenth >= 120) longest = Math.max(longest, fixture.outbox.queuedBytes);
+      await fixture.clock.advance(100);
+    }
+    expect(longest).toBeLessThanOrEqual(1.25 * MIB);
+  });
+
+  test("the next burst can begin once the queue is half empty", async () => {
+    const fixture = new Fixture(0);
+    await fixture.sendSlowly(quarter, quarter, quarter, quarter);
+    fixture.sink.bytesPerMs = MIB / 4;
+    await fixture.clock.advance(3);
+    fixture.sink.bytesPerMs = 0;
+    expect(await mebibytesUntilClosed(fixture, 10)).toBe(16 + 1 - 0.25);
+  });
+
+  test("messages that the node has held back prolong a burst only until 16 MiB are queued", async () => {
+    const { clock, outbox } = new Fixture(0, { slowConsumer: "drop" });
+    const data = new Uint8Array(MIB / 4);
+    for (let count = 0; count < 100; count++) {
+      outbox.sendOnce(data, data.byteLength, () => {}, "delayed");
+      await clock.advance(100);
+    }
+    expect(outbox.queuedBytes / MIB).toBe(16 + 1);
+  });
+
+  test("in its first turn, a burst may use more than half of the node's memory", () => {
+    const fixture = new Fixture(0, {}, 10 * MIB);
+    for (let count = 0; count < 36; count++) fixture.send(quarter);
+    expect(fixture.outbox.queuedBytes).toBe(9 * MIB);
+  });
+
   test("the time during which the node itself is blocked does not end a burst", async () => {
     const clock = new SimClock();
     const view = clock.view();
@@ -188,9 +254,29 @@ describe("a burst of messages over several turns", () => {
     expect(sink.closedWith).toBe(undefined);
   });
 
-  test("a burst grows after its first turn only while half of the node's memory is free", async () => {
+  test("a burst for a client that never reads grows only while half of the node's memory is free", async () => {
     expect(await mebibytesUntilClosed(new Fixture(0, {}, 10 * MIB), 1)).toBe(4.75 + 1);
   });
+
+  test.each([
+    ["keeps reading", undefined],
+    ["stops reading", 4008],
+  ])(
+    "while others hold half of the memory, a burst grows only if the client reads: it %s",
+    async (_, code) => {
+      const clock = new SimClock();
+      const node = new Outboxes(clock, { clientBytesMax: 80 * MIB });
+      node.memory.add(21 * MIB);
+      const sink = new FakeSink(clock, 1_000);
+      const outbox = node.open(sink);
+      for (let count = 0; count < 40; count++) {
+        outbox.send(quarter, quarter.length, () => {});
+        if (count === 10 && code !== undefined) sink.bytesPerMs = 0;
+        await clock.advance(10);
+      }
+      expect(sink.closedWith?.code).toBe(code);
+    },
+  );
 });
 
 describe("a message that the queue does not limit", () => {
