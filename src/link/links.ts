@@ -57,6 +57,7 @@ export class ClusterLinks implements Links {
   /**
    * Whether this node is still connecting to the nodes that were running when it started. This is true while
    * the transport looks for nodes, and while a node that was found has neither proven its identity nor left.
+   * That includes nodes that started later, so callers must limit how long they wait.
    */
   get isDiscovering(): boolean {
     return this.#node.transport.isDiscovering === true ||
