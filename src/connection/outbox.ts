@@ -102,7 +102,7 @@ interface Entry {
  * - `single`: it does not begin a burst.
  * - `burst`: it begins a burst if it fills the queue, or finds it full.
  * - `delayed`: the node has held it back from an earlier turn of the event loop. So it belongs to the burst even
- *   if it arrives after the burst's time is up.
+ *   if the burst has already timed out.
  */
 export type Pace = "single" | "burst" | "delayed";
 
@@ -111,7 +111,7 @@ export type Pace = "single" | "burst" | "delayed";
  * is half empty.
  */
 interface Burst {
-  /** The value of `#settledWeight` once the client has read the message that began the burst. */
+  /** When `#settledWeight` reaches this value, the client has read the message that began the burst. */
   readAt: number;
   isOver: boolean;
   /** The value of `Outbox.leftBytes` one to two steps ago. Undefined in the burst's first turn of the event loop. */
@@ -156,9 +156,9 @@ export class Outbox implements Consumer {
   #weight = 0;
   /** The total number of bytes ever added to `#weight`. */
   #acceptedWeight = 0;
-  /** The value of `#acceptedWeight` after the last message that is exempt from `outboxBytesMax`. */
+  /** Messages up to this position in `#acceptedWeight` do not count towards `outboxBytesMax`. */
   #exemptTo = 0;
-  /** The value of `#acceptedWeight` after the latest message that fills the queue by itself, outside a burst. */
+  /** Where the latest oversized message outside a burst ends, as a position in `#acceptedWeight`. */
   #longTo = 0;
   #burst: Burst | undefined = undefined;
   #writableListeners: (() => void)[] | undefined = undefined;
@@ -231,7 +231,7 @@ export class Outbox implements Consumer {
     bounded = true,
   ): void {
     if (this.#state !== "open") return done("closed");
-    // With the policy `wait`, the sender retries a message that does not fit.
+    // With the policy `wait`, the sender retries a refused message, so the message needs no burst.
     const pace = this.options.slowConsumer === "wait" ? "single" : "burst";
     this.#accept(data, bytes, done, remainingMs, bounded, pace);
   }
@@ -257,7 +257,7 @@ export class Outbox implements Consumer {
   ): void {
     const state = this.#state;
     if (bounded && this.full) {
-      // No burst has begun yet if a `single` message has filled the queue.
+      // A message with the pace `single` may have filled the queue without starting a burst. Start one now.
       if (pace !== "single") this.#burst ??= this.#beginBurst();
       if (this.full) return this.#refuse(done);
     }
@@ -525,7 +525,9 @@ export class Outbox implements Consumer {
     entry.done(outcome);
   }
 
-  /** Decides whether the message that has just filled the queue, and all before it, are exempt from the limit. */
+  /**
+   * Called after a message was accepted and the queue has reached `outboxBytesMax`. If the message belongs to a burst, exempts all queued messages from that limit.
+   */
   #exempt(weight: number, pace: Pace): void {
     const { outboxBytesMax } = this.options;
     const isFilled = this.#weight - this.#exemptWeight >= outboxBytesMax;

@@ -39,7 +39,7 @@ function clientOf(node: SimClusterNode, id: string, authorize?: RouteOptions["au
   return new ClientChannels(node.cluster.serving, authorize, id, node.connect(id), copyIdentity({}));
 }
 
-/** Begins a burst with one message to a client that is not reading, and waits until the burst's time is up. */
+/** Begins a burst with one message to a client that is not reading, and waits until the burst times out. */
 async function useUpBurst(sim: SimCluster, node: SimClusterNode, id: string, bytes: number): Promise<void> {
   void node.cluster.routeMessage(id, "x".repeat(bytes));
   await sim.clock.advance(SLOW_MS);

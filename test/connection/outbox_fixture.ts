@@ -40,7 +40,7 @@ export class Fixture {
     }, remainingMs);
   }
 
-  /** Waits after each text, so that no two texts belong to the same burst. */
+  /** Sends the texts one second apart, so that a burst times out before the next text. */
   async sendSlowly(...texts: readonly string[]): Promise<void> {
     for (const text of texts) {
       this.send(text);

@@ -126,7 +126,7 @@ describe("a burst of messages in one turn", () => {
     },
   );
 
-  test("a short message may wait behind two long ones that exceed 16 MiB together", async () => {
+  test("the outbox accepts a short message after two long ones that together exceed 16 MiB", async () => {
     const fixture = new Fixture(100_000);
     const long = "x".repeat(9_000_000);
     for (let index = 0; index < 2; index++) fixture.send(long);

@@ -126,7 +126,7 @@ test("dial() does not fall back to the system's lookup if the DNS server does no
   if (!("Deno" in globalThis)) expect(reason).toContain("the DNS does not answer");
 });
 
-test("a node waits for the DNS server before the system looks up the Redis server used as witness", async () => {
+test("a node queries the DNS server for the witness's Redis host before it calls the system resolver", async () => {
   // On Deno, a node always uses the system resolver.
   if ("Deno" in globalThis) return;
   const url = "redis://silent.example.com.";

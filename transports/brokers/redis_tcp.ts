@@ -70,7 +70,7 @@ export async function openRedisTcp(
     signal.throwIfAborted();
     await Promise.all([publisher.connect(), subscriber.connect()]);
     await refuseReplica();
-    // On a closed client, `subscribe()` never settles.
+    // If the attempt was aborted, the Redis client is closed, and `subscribe()` would hang forever.
     signal.throwIfAborted();
     const received = (message: Buffer, channel: Buffer): void => events.message(channel.toString(), message);
     await subscriber.subscribe([...channels], received, true);

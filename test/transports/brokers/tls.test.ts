@@ -64,7 +64,7 @@ test("the server name has no trailing dot, because proxies that are written in G
   expect(serverNameOf("redis.example.com.")).toBe("redis.example.com");
 });
 
-// node-redis enables TCP keepalive only for the connections that it opens itself. Only Deno needs a prepared one.
+// On Deno, Flotilla opens the TCP connection and passes it to node-redis, which then does not enable keepalive.
 test("a TCP connection that is prepared for Redis has keepalive, so that a firewall does not drop it when idle", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).resume());
   await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
