@@ -429,7 +429,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
    * enough memory.
    */
   makeRoomForClient(): boolean {
-    return this.#parts.outboxes.memory.makeRoomForClient();
+    return this.#parts.outboxes.memory.makeRoomOutsideReserve(0);
   }
 
   /** See `Serving.clientFrame`. */

@@ -24,8 +24,8 @@ export const SLOW_MS = 1_000;
 /** How often the node checks that its event loop is running, in ms: see `#activeMs()`. */
 const TICK_MS = 100;
 
-/** A new client is accepted only if at least 1/8 of the memory budget is free. */
-const CLIENT_SHARE = 8;
+/** 1/8 of the memory budget is a reserve: see `makeRoomOutsideReserve()`. */
+const RESERVE_SHARE = 8;
 
 /**
  * A consumer that holds less than 1/16,384 of the memory budget is not tracked, because freeing so little
@@ -89,12 +89,12 @@ export class ClientMemory extends ByteBudget {
   }
 
   /**
-   * Returns whether a new client may connect, which requires 1/8 of the memory to be free. Takes memory from
-   * slow consumers if necessary. With this margin, a node refuses new clients before it has to refuse data
-   * for connected clients.
+   * Like `makeRoom()`, but also keeps the reserve free. The reserve is for connected clients that keep up with
+   * their messages. Clients that stop reading cannot be evicted for `SLOW_MS`, and could otherwise fill the whole
+   * budget in that time.
    */
-  makeRoomForClient(): boolean {
-    return this.makeRoom(this.bytesMax / CLIENT_SHARE);
+  makeRoomOutsideReserve(bytes: number): boolean {
+    return this.makeRoom(bytes + this.bytesMax / RESERVE_SHARE);
   }
 
   /**

@@ -262,8 +262,8 @@ export class Outbox implements Consumer {
       if (this.full) return this.#refuse(done);
     }
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
-    if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");
-    // `makeRoom()` evicts slow consumers, so it may have closed this outbox.
+    if (bounded && !this.#findMemory(heldBytes)) return done("backpressure");
+    // Finding memory evicts slow consumers, so it may have closed this outbox.
     if (this.#state !== state) return done("closed");
     this.#memory.add(heldBytes);
     const weight = bounded ? bytes + MESSAGE_OVERHEAD_BYTES : 0;
@@ -285,6 +285,12 @@ export class Outbox implements Consumer {
     if (typeof data !== "string") entry.data = compactBytes(data);
     this.#makeQueues();
     this.#queue.pushBack(entry);
+  }
+
+  /** Returns whether this client may use `bytes` more of the memory that all clients share. */
+  #findMemory(bytes: number): boolean {
+    const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
+    return keepsUp ? this.#memory.makeRoom(bytes) : this.#memory.makeRoomOutsideReserve(bytes);
   }
 
   /**

@@ -108,7 +108,7 @@ export interface PublisherContext {
   /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
   readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
   /** The memory budget for messages queued for this node's clients. */
-  readonly memory: Pick<ClientMemory, "makeRoom">;
+  readonly memory: Pick<ClientMemory, "makeRoomOutsideReserve">;
   readonly clock: Clock;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
   /** Resolves when this node has discovered its peers. Publications wait for it. */
@@ -381,7 +381,7 @@ export class Publisher implements LinkService {
       for (const connection of remaining ?? [...recipients(audience)]) {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
-        if (waiting === undefined && (memory.makeRoom(copyBytes) || isLate)) {
+        if (waiting === undefined && (memory.makeRoomOutsideReserve(copyBytes) || isLate)) {
           if (this.#turnCopies++ === 0) this.#resetAfterTurn();
           tally.accepted++;
           const copy = copies.for(outbox.sink);

@@ -184,6 +184,22 @@ describe("channels", () => {
     expect(late.received).toEqual(texts.slice(1));
   });
 
+  test("a publication to subscribers that never read leaves memory for a direct message to another client", async () => {
+    await using it = await world({ clientBytesMax: 262_144 });
+    const { sim, a } = it;
+    const room = a.cluster.channel("news");
+    for (let index = 0; index < 20; index++) {
+      a.connect(`stalled-${index}`, 0);
+      await sim.settle(room.add(`stalled-${index}`));
+    }
+    a.connect("bob");
+    const text = "x".repeat(10_000);
+    const published = room.publish(text);
+    await sim.clock.advance(100);
+    expect((await sim.settle(a.cluster.deliver(["bob"], text))).get("bob")).toBe("delivered");
+    await sim.settle(published);
+  });
+
   test("if publish() counts a subscriber as reached, the subscriber gets the message even after stalling for ten seconds", async () => {
     await using it = await world();
     const { sim, a, b } = it;

@@ -1,7 +1,7 @@
 /** The conditions under which an outbox treats its client as too slow, and what happens then. */
 import { describe, expect, test } from "bun:test";
 import { SLOW_MS } from "../../src/connection/client_memory.ts";
-import type { SendOutcome } from "../../src/connection/outbox.ts";
+import type { Outbox, SendOutcome } from "../../src/connection/outbox.ts";
 import { Outboxes } from "../../src/connection/outboxes.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -235,8 +235,8 @@ describe("a burst of messages over several turns", () => {
 
   test("in its first turn, a burst may use more than half of the node's memory", () => {
     const fixture = new Fixture(0, {}, 10 * MIB);
-    for (let count = 0; count < 36; count++) fixture.send(quarter);
-    expect(fixture.outbox.queuedBytes).toBe(9 * MIB);
+    for (let count = 0; count < 32; count++) fixture.send(quarter);
+    expect(fixture.outbox.queuedBytes).toBe(8 * MIB);
   });
 
   test("the time during which the node itself is blocked does not end a burst", async () => {
@@ -335,6 +335,21 @@ describe("the memory for all clients", () => {
     await clock.advance(1_000);
     expect(sinks.map(({ closedWith }) => closedWith?.code)).toEqual([4008, undefined, undefined]);
     expect(memory.used).toBe(0);
+  });
+
+  test("clients that have just stopped reading leave memory for a client that keeps up", () => {
+    const clock = new SimClock();
+    const node = new Outboxes(clock, { clientBytesMax: 16_384 * KIB });
+    const send = (outbox: Outbox): string[] => {
+      const outcomes: string[] = [];
+      outbox.send("x".repeat(100 * KIB), 100 * KIB, (outcome) => outcomes.push(outcome));
+      return outcomes;
+    };
+    const stalled = Array.from({ length: 10 }, () => node.open(new FakeSink(clock, 0)));
+    for (let round = 0; round < 10; round++) stalled.forEach(send);
+    expect(stalled.flatMap(send)).toEqual(Array(10).fill("backpressure"));
+    const reader = node.open(new FakeSink(clock, 1_000));
+    expect([send(reader), send(reader)]).toEqual([[], []]);
   });
 
   test("the time during which the node itself is blocked does not make a client slow", async () => {

@@ -212,11 +212,19 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "data for many slow clients fill the memory of a node",
     file: "src/connection/outbox.ts",
-    guard: 'if (bounded && !this.#memory.makeRoom(heldBytes)) return done("backpressure");',
+    guard: 'if (bounded && !this.#findMemory(heldBytes)) return done("backpressure");',
     instead: "",
     testFile: "test/connection/slow_consumer.test.ts",
     testName:
       "when the shared client memory is full and no client is slow, new messages end with the outcome `backpressure`",
+  },
+  {
+    harm: "clients that stop reading at the same time block the messages for all others",
+    file: "src/connection/outbox.ts",
+    guard: "this.#heldBytes < this.options.sinkBytesMax;",
+    instead: "true;",
+    testFile: "test/connection/slow_consumer.test.ts",
+    testName: "clients that have just stopped reading leave memory for a client that keeps up",
   },
   {
     harm: "strangers use the HTTP API of a node without a token",

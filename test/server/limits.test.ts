@@ -146,12 +146,13 @@ describe("limits", () => {
   test("a client that has stopped reading is disconnected to free memory for new clients", async () => {
     let laterMs = 0;
     const clock = { ...systemClock, now: () => systemClock.now() + laterMs };
-    const node = await serveNode({ nodeId: "a", dev: true, raft: false, clientBytesMax: 1_048_576, clock });
+    // The budget is so small that one client can fill it, including the reserve.
+    const node = await serveNode({ nodeId: "a", dev: true, raft: false, clientBytesMax: 524_288, clock });
     ends.push(() => node[Symbol.asyncDispose]());
     const { cluster, listener } = node;
     const slow = await connect(listener, undefined, "/ws?id=slow");
     slow.pause();
-    const part = new Uint8Array(65_536);
+    const part = new Uint8Array(16_384);
     const outcomes = new Set<string>();
     // The operating system buffers some megabytes before any message has to wait in the node.
     while (!outcomes.has("backpressure") && !outcomes.has("closed")) {
