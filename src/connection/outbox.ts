@@ -211,8 +211,7 @@ export class Outbox implements Consumer {
    */
   get full(): boolean {
     if (this.#weight < BURST_BYTES_MAX && this.#isBurstGrowing) return false;
-    if (this.#exemptWeight === 0) this.#exemptTo = this.#longTo;
-    return this.#weight - this.#exemptWeight >= this.options.outboxBytesMax;
+    return this.#isAtLimit;
   }
 
   /**
@@ -532,22 +531,30 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Called after a message was accepted and the queue has reached `outboxBytesMax`. If the message belongs to a burst, exempts all queued messages from that limit.
+   * Called after a message was accepted and the queue has reached `outboxBytesMax`. If the message belongs to a
+   * burst, exempts all queued messages from that limit.
    */
   #exempt(weight: number, pace: Pace): void {
-    const { outboxBytesMax } = this.options;
-    const isFilled = this.#weight - this.#exemptWeight >= outboxBytesMax;
-    const begins = isFilled && pace !== "single" && this.#burst === undefined;
+    const begins = this.#isAtLimit && pace !== "single" && this.#burst === undefined;
     if (begins) this.#burst = this.#beginBurst();
     const hadRoom = this.#weight - weight < BURST_BYTES_MAX;
     const isInBurst = begins || (hadRoom && (pace === "delayed" || this.#isBurstGrowing));
     if (isInBurst) this.#exemptTo = this.#acceptedWeight;
-    else if (weight >= outboxBytesMax) this.#longTo = this.#acceptedWeight;
+    else if (weight >= this.options.outboxBytesMax) {
+      this.#exemptTo = this.#countedFrom;
+      this.#longTo = this.#acceptedWeight;
+    }
   }
 
-  /** The part of `#weight` that does not count towards `outboxBytesMax`. */
-  get #exemptWeight(): number {
-    return Math.max(this.#exemptTo - this.#settledWeight, 0);
+  /** Whether the messages that count towards `outboxBytesMax` have reached it. */
+  get #isAtLimit(): boolean {
+    return this.#acceptedWeight - this.#countedFrom >= this.options.outboxBytesMax;
+  }
+
+  /** The position in `#acceptedWeight` from which messages count towards `outboxBytesMax`. */
+  get #countedFrom(): number {
+    const settled = this.#settledWeight;
+    return this.#exemptTo > settled ? this.#exemptTo : Math.max(this.#longTo, settled);
   }
 
   /** The total weight of all messages that have left the queues. */
