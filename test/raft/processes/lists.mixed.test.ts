@@ -3,8 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { freePort } from "../../support/free_port.ts";
 import { RUNTIMES } from "../../support/runtimes.ts";
 import { share } from "../../support/scale.ts";
-import { until } from "../../support/until.ts";
-import { StateNode } from "./state_fleet.ts";
+import { StateNode, untilNodes } from "./state_fleet.ts";
 
 const PATIENCE_MS = 90_000;
 const START_MS = 30_000;
@@ -57,7 +56,7 @@ describe("node lists of real nodes", () => {
     "nodes with different lists refuse writes and name the lists: %s",
     async (_name, lists) => {
       await withNodes(lists, async (nodes) => {
-        await until("all nodes report that the lists differ", async () => {
+        await untilNodes(nodes, "all nodes report that the lists differ", async () => {
           const views = await Promise.all(nodes.map((node) => node.view()));
           return views.every((view) => view?.raft.reason?.includes("node lists differ: ") === true);
         }, START_MS);
@@ -80,7 +79,7 @@ describe("node lists of real nodes", () => {
     "nodes with overlapping lists become one cluster: %s",
     async (_name, lists) => {
       await withNodes(lists, async (nodes) => {
-        await until("all nodes report the same leader", async () => {
+        await untilNodes(nodes, "all nodes report the same leader", async () => {
           const views = await Promise.all(nodes.map((node) => node.view()));
           const leaders = new Set(views.map((view) => view?.leaderId ?? null));
           return leaders.size === 1 && !leaders.has(null) &&

@@ -15,7 +15,7 @@ import { agreedLeader, isSettled, type Leadership, viewText } from "./agreement.
 
 /** Time limit for a request to `/api/cluster`, which a working node answers at once. */
 const VIEW_TIMEOUT_MS = 1_000;
-/** Default time limit of `until()`: long enough for an election or a restart on a busy machine. */
+/** Default time limit of `untilNodes()`: long enough for an election or a restart on a busy machine. */
 const PATIENCE_MS = 30_000;
 /** If a node does not answer, error messages show this many characters of its output. */
 const SHOWN_CHARS = 500;
@@ -107,6 +107,29 @@ export class StateNode {
   }
 }
 
+/**
+ * Waits until `condition` is true. Rejects if `limitMs` passes first or `condition` throws. The error shows each
+ * node's current view of the cluster.
+ */
+export async function untilNodes(
+  nodes: readonly StateNode[],
+  what: string,
+  condition: () => boolean | Promise<boolean>,
+  limitMs: number = PATIENCE_MS,
+): Promise<void> {
+  try {
+    await until(what, condition, limitMs);
+  } catch (thrown) {
+    const said = await Promise.all(
+      nodes.map(async (node) =>
+        viewText(await node.view()) ??
+          `${node.nodeId}: no answer; it printed: ${node.output.slice(-SHOWN_CHARS)}`
+      ),
+    );
+    throw new Error(`${reasonOf(thrown)}\n${said.join("\n")}`, { cause: thrown });
+  }
+}
+
 export interface StateFleetOptions {
   /** Whether each node has a data folder. Default: the state is kept in memory. */
   readonly storage?: boolean;
@@ -185,24 +208,9 @@ export class StateFleet implements AsyncDisposable {
     await this.until("all nodes are settled", async () => isSettled(await this.views()));
   }
 
-  /**
-   * Waits until `condition` is true. Rejects if `limitMs` passes first or `condition` throws. The error shows
-   * each node's current view of the cluster.
-   */
-  async until(
-    what: string,
-    condition: () => boolean | Promise<boolean>,
-    limitMs: number = PATIENCE_MS,
-  ): Promise<void> {
-    try {
-      await until(what, condition, limitMs);
-    } catch (thrown) {
-      const views = await this.views();
-      const said = this.nodes.map(({ nodeId, output }, index) =>
-        viewText(views[index]) ?? `${nodeId}: no answer; it printed: ${output.slice(-SHOWN_CHARS)}`
-      );
-      throw new Error(`${reasonOf(thrown)}\n${said.join("\n")}`, { cause: thrown });
-    }
+  /** See `untilNodes()`. */
+  until(what: string, condition: () => boolean | Promise<boolean>, limitMs?: number): Promise<void> {
+    return untilNodes(this.nodes, what, condition, limitMs);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
