@@ -195,6 +195,7 @@ export interface Published {
   /**
    * The number of nodes that did not confirm delivery to all their recipients, because they timed out or
    * dropped the message on reaching a limit. Some or all of those recipients may still get the message.
+   * Does not count nodes that were already cut off from the publishing node, although they may have subscribers.
    */
   readonly unknown: number;
 }

@@ -89,10 +89,10 @@ export interface Channel {
   publish(data: string | Uint8Array, options?: ChannelPublishOptions): Promise<Published>;
   /**
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
-   * call has resolved, the connection gets every later publication. Rejects with `not-found` if no node has
-   * the connection, and with `backpressure` if the connection is in too many channels, or if 10,000 calls of
-   * `add()` and `remove()` are already waiting for its node. May also reject with `invalid-option`, `too-large`,
-   * `node-lost`, `timeout` or `not-running`.
+   * call has resolved, the connection gets every later publication of the nodes that are connected to its node.
+   * Rejects with `not-found` if no node has the connection, and with `backpressure` if the connection is in too
+   * many channels, or if 10,000 calls of `add()` and `remove()` are already waiting for its node. May also reject
+   * with `invalid-option`, `too-large`, `node-lost`, `timeout` or `not-running`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
