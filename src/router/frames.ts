@@ -21,6 +21,7 @@
  */
 import { decodeFromClient, encodeReply, type ReplyData } from "../client_protocol.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
+import { sendableCode } from "../lib/close_frame.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
 import { OUTCOMES } from "../lib/outcome.ts";
@@ -250,8 +251,7 @@ function decodeClose(frame: Bytes): CloseRequest {
 
 /** Whether an application may close a WebSocket with `code`. */
 export function isCloseCode(code: number): boolean {
-  if (!Number.isInteger(code)) return false;
-  return (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
+  return sendableCode(code) === code;
 }
 
 /**

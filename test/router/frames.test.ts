@@ -38,12 +38,12 @@ function malformed(read: () => unknown): boolean {
   }
 }
 
-test("isCloseCode() accepts exactly the close codes that the WebSocket protocol allows an endpoint to send", () => {
+test("isCloseCode() accepts exactly the close codes that the servers of all runtimes can send", () => {
   const codes = Array.from({ length: 5_100 }, (_, code) => code).filter(isCloseCode);
   const ranges = codes.filter((code, index) =>
     codes[index - 1] !== code - 1 || codes[index + 1] !== code + 1
   );
-  expect(ranges).toEqual([1000, 1003, 1007, 1014, 3000, 4999]);
+  expect(ranges).toEqual([1000, 1003, 1007, 1013, 3000, 4999]);
 });
 
 describe("frames of the router", () => {
