@@ -308,7 +308,8 @@ export class NodeRequests implements LinkService {
     nodeId: string,
   ): Promise<string | Bytes | FlotillaError> {
     const handler = this.#handlers.get(topic);
-    return replyOf(handler && (() => handler(data, { nodeId })), (thrown) => {
+    if (handler === undefined) return Promise.resolve(noHandler(this.#context.links.nodeId, topic));
+    return replyOf(() => handler(data, { nodeId }), (thrown) => {
       const fields = { topic, from: nodeId, ...describeThrown(thrown) };
       this.#context.logger.error("a node request handler failed", fields);
     });

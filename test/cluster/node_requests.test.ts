@@ -66,6 +66,7 @@ describe("requests between nodes", () => {
     const [failed, missing] = [replies.get("b") as FlotillaError, replies.get("c") as FlotillaError];
     expect([failed.code, missing.code]).toEqual(["handler-failed", "unsupported"]);
     expect(failed.message).not.toContain("secret detail");
+    expect(missing.message).toBe('cannot get a reply from node "c": the node has no handler for "load"');
     await sim.stop();
   });
 
