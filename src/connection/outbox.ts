@@ -235,15 +235,19 @@ export class Outbox implements Consumer {
     this.#accept(data, bytes, done, remainingMs, bounded, pace);
   }
 
-  /** Like `send()`, for a message that has no deadline and is never retried, such as a publication. */
+  /**
+   * Like `send()`, for a message that has no deadline and is never retried, such as a publication. With
+   * `mayUseReserve`, the message may use the node's memory reserve even if this client does not keep up.
+   */
   sendOnce(
     data: string | Bytes,
     bytes: number,
     done: (outcome: SendOutcome) => void,
     pace: Pace = "burst",
+    mayUseReserve = false,
   ): void {
     if (this.#state !== "open") return done("closed");
-    this.#accept(data, bytes, done, Infinity, true, pace);
+    this.#accept(data, bytes, done, Infinity, true, pace, mayUseReserve);
   }
 
   #accept(
@@ -253,6 +257,7 @@ export class Outbox implements Consumer {
     remainingMs: number,
     bounded: boolean,
     pace: Pace = "single",
+    mayUseReserve = false,
   ): void {
     const state = this.#state;
     if (bounded && this.full) {
@@ -261,7 +266,7 @@ export class Outbox implements Consumer {
       if (this.full) return this.#refuse(done);
     }
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
-    if (bounded && !this.#findMemory(heldBytes)) return done("backpressure");
+    if (bounded && !this.#findMemory(heldBytes, mayUseReserve)) return done("backpressure");
     // Finding memory evicts slow consumers, so it may have closed this outbox.
     if (this.#state !== state) return done("closed");
     this.#memory.add(heldBytes);
@@ -287,9 +292,10 @@ export class Outbox implements Consumer {
   }
 
   /** Returns whether this client may use `bytes` more of the memory that all clients share. */
-  #findMemory(bytes: number): boolean {
+  #findMemory(bytes: number, mayUseReserve: boolean): boolean {
     const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
-    return keepsUp ? this.#memory.makeRoom(bytes) : this.#memory.makeRoomOutsideReserve(bytes);
+    if (keepsUp || mayUseReserve) return this.#memory.makeRoom(bytes);
+    return this.#memory.makeRoomOutsideReserve(bytes);
   }
 
   /**

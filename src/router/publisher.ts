@@ -60,6 +60,12 @@ const UNANSWERED_MAX = 10_000;
 const TURN_COPIES = 40_000;
 /** How often a waiting publication checks whether it can continue, in ms. */
 const PAUSE_MS = 1;
+/**
+ * Publications may use the memory reserve while they hold less than 1/16 of the memory budget, which is half of the
+ * reserve. Otherwise, steady direct messages could keep the reserve in use, and delay every publication until its
+ * deadline.
+ */
+const MEMORY_SHARE = 16;
 
 /**
  * The result for a node that has not answered, or that has dropped the publication without sending it to any
@@ -108,7 +114,7 @@ export interface PublisherContext {
   /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
   readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
   /** The memory budget for messages queued for this node's clients. */
-  readonly memory: Pick<ClientMemory, "makeRoomOutsideReserve">;
+  readonly memory: Pick<ClientMemory, "makeRoom" | "makeRoomOutsideReserve" | "bytesMax">;
   readonly clock: Clock;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
   /** Resolves when this node has discovered its peers. Publications wait for it. */
@@ -128,6 +134,8 @@ export class Publisher implements LinkService {
   readonly #queue = new Deque<Queued>();
   /** Limits the total size of the queued publications. */
   readonly #waiting: ByteBudget;
+  /** Counts the memory of all copies that are still in outboxes: see `MEMORY_SHARE`. */
+  readonly #share: ByteBudget;
   readonly #origin: number;
   #lastNumber = 0;
   /** How many times this node has lost a peer that may still be running. */
@@ -141,6 +149,7 @@ export class Publisher implements LinkService {
     this.#context = context;
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
+    this.#share = new ByteBudget(context.memory.bytesMax / MEMORY_SHARE);
     this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
@@ -362,12 +371,12 @@ export class Publisher implements LinkService {
    * turn of the event loop ends, and until then every recipient's copy takes memory.
    */
   #attemptFor(copies: Copies, deadline: number): Attempt {
-    const { clock, memory, recipients, heard } = this.#context;
+    const { clock, recipients, heard } = this.#context;
     const { audience, except, head } = copies.to;
     // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
     // clients.
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
-    const tally = new Tally();
+    const tally = new Tally(this.#share, copyBytes);
     let remaining: Recipient[] | undefined;
     return () => {
       const isLate = clock.now() >= deadline;
@@ -381,19 +390,25 @@ export class Publisher implements LinkService {
       for (const connection of remaining ?? [...recipients(audience)]) {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
-        if (waiting === undefined && (memory.makeRoomOutsideReserve(copyBytes) || isLate)) {
+        const mayUseReserve = this.#share.fits(copyBytes);
+        if (waiting === undefined && (this.#findMemory(copyBytes, mayUseReserve) || isLate)) {
           if (this.#turnCopies++ === 0) this.#resetAfterTurn();
-          tally.accepted++;
+          tally.add();
           const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
           // the outbox.
           const bytes = typeof copy === "string" ? copies.bytes : copy.byteLength;
-          outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst");
+          outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst", mayUseReserve);
         } else (waiting ??= []).push(connection);
       }
       remaining = waiting;
       return waiting === undefined ? { connections: tally.accepted, unknown: tally.unknown } : undefined;
     };
+  }
+
+  #findMemory(bytes: number, mayUseReserve: boolean): boolean {
+    const { memory } = this.#context;
+    return mayUseReserve ? memory.makeRoom(bytes) : memory.makeRoomOutsideReserve(bytes);
   }
 
   #resetAfterTurn(): void {
@@ -413,7 +428,23 @@ function refusal(code: "not-running" | "aborted" | "too-large", why: string): Fl
 class Tally {
   accepted = 0;
   unknown = 0;
+  readonly #share: ByteBudget;
+  readonly #copyBytes: number;
+
+  /** Each copy counts as `copyBytes` in `share` until its outcome is known. */
+  constructor(share: ByteBudget, copyBytes: number) {
+    this.#share = share;
+    this.#copyBytes = copyBytes;
+  }
+
+  /** Must be called before a copy is passed to an outbox. */
+  add(): void {
+    this.accepted++;
+    this.#share.add(this.#copyBytes);
+  }
+
   readonly done = (outcome: SendOutcome): void => {
+    this.#share.give(this.#copyBytes);
     if (outcome !== "delivered") this.accepted--;
     // A connected client missed the message. Counts this node in `unknown`, the number of nodes on which
     // delivery may be incomplete.

@@ -200,6 +200,26 @@ describe("channels", () => {
     await sim.settle(published);
   });
 
+  test("a short publication does not wait while direct messages use the memory reserve", async () => {
+    await using it = await world({ clientBytesMax: 1_048_576 });
+    const { sim, a } = it;
+    const room = a.cluster.channel("news");
+    a.connect("alice", 1_000);
+    const bob = a.connect("bob");
+    await sim.settle(Promise.all([room.add("alice"), room.add("bob")]));
+    const delivered = a.cluster.deliver(["alice"], "x".repeat(480_000));
+    const text = "x".repeat(5_000);
+    const published = room.publish(text);
+    // Together, these publications exceed their share of the reserve, so each must give its memory back.
+    for (let count = 0; count < 10; count++) {
+      void room.publish(text, { except: "alice" });
+      await sim.clock.advance(1);
+    }
+    expect(bob.received.length).toBe(11);
+    expect(await sim.settle(published)).toEqual({ connections: 2, unknown: 0 });
+    await sim.settle(delivered);
+  });
+
   test("if publish() counts a subscriber as reached, the subscriber gets the message even after stalling for ten seconds", async () => {
     await using it = await world();
     const { sim, a, b } = it;

@@ -212,7 +212,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "data for many slow clients fill the memory of a node",
     file: "src/connection/outbox.ts",
-    guard: 'if (bounded && !this.#findMemory(heldBytes)) return done("backpressure");',
+    guard: 'if (bounded && !this.#findMemory(heldBytes, mayUseReserve)) return done("backpressure");',
     instead: "",
     testFile: "test/connection/slow_consumer.test.ts",
     testName:
@@ -225,6 +225,15 @@ const PROTECTIONS: readonly Guard[] = [
     instead: "true;",
     testFile: "test/connection/slow_consumer.test.ts",
     testName: "clients that have just stopped reading leave memory for a client that keeps up",
+  },
+  {
+    harm: "publications to subscribers that stop reading use up the memory reserve",
+    file: "src/router/publisher.ts",
+    guard: "this.#share.add(this.#copyBytes);",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "a publication to subscribers that never read leaves memory for a direct message to another client",
   },
   {
     harm: "strangers use the HTTP API of a node without a token",
