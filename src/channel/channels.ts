@@ -470,8 +470,9 @@ export class Channels {
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
     const { deliveryTimeoutMs, peerTimeoutMs } = this.#context.options;
     // The connection's node replies only after all nodes have confirmed the subscription. An unresponsive
-    // node can delay the reply by up to `peerTimeoutMs`.
-    const timeoutMs = Math.min(peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
+    // node can delay the reply by up to `peerTimeoutMs`. If only the packets to that node are lost, the delay doubles:
+    // the node keeps sending pings until its own timeout.
+    const timeoutMs = Math.min(2 * peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
     await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) }, { timeoutMs });
   }
 

@@ -1730,6 +1730,15 @@ describe("a node that does not answer", () => {
     expect(sim.clock.now() - start).toBeLessThan(5_600);
   });
 
+  test("channel.add() succeeds if packets to a third node are lost, but packets from that node still arrive", async () => {
+    await using it = await world({ deliveryTimeoutMs: 1_000 });
+    const { sim, a, b } = it;
+    b.connect("bob");
+    sim.hub.block("b", "c");
+    await sim.settle(a.cluster.channel("news").add("bob"));
+    expect(b.events).toContain("down c timeout");
+  });
+
   test.each([["news", 10], ["room:1", 3_600]])(
     "a second subscriber of %s on the same node waits less than %d ms for a silent node",
     async (name, limitMs) => {
