@@ -72,7 +72,7 @@ export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
   readonly directory: Pick<
     Directory,
-    "joining" | "localConnection" | "localConnections" | "lookup" | "resolve"
+    "joining" | "localConnection" | "localConnections" | "lookup" | "search"
   >;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoomOutsideReserve" | "bytesMax">;
@@ -499,7 +499,7 @@ export class Channels {
     const { directory } = this.#context;
     let denied: number | undefined;
     for (;;) {
-      const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
+      const route = directory.lookup(connectionId) ?? await directory.search(connectionId);
       // The route may be missing because this node is not running. In that case, `joined()` rejects with
       // `not-running`.
       if (route === undefined) await this.#context.joined();

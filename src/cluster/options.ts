@@ -181,7 +181,8 @@ export interface ClusterOptions {
   readonly slowConsumer?: OutboxOptions["slowConsumer"] | undefined;
   /**
    * What happens to a message for an unknown connection. `ask`: this node asks the other nodes about the
-   * connection. `fail`: the outcome is `not-found` at once. Default `ask`.
+   * connection. `fail`: the outcome is `not-found` at once. `add()` and `remove()` of a channel always ask.
+   * Default `ask`.
    */
   readonly unknownConnection?: DirectoryOptions["unknownConnection"] | undefined;
   /**

@@ -186,6 +186,11 @@ export class Directory implements LinkService {
     return this.#resolver.resolve(connectionId, signal);
   }
 
+  /** Like `resolve()`, but asks the peers even if the option `unknownConnection` is `fail`. */
+  search(connectionId: string): Promise<Route | undefined> {
+    return this.#resolver.search(connectionId);
+  }
+
   /**
    * Resolves with the owner of a connection and the connection's details, which this node requests from the
    * owner. Resolves with undefined if no node owns the connection. The owner must answer within `timeoutMs`

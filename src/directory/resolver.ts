@@ -74,10 +74,15 @@ export class Resolver {
   }
 
   /** See `Directory.resolve`. */
-  async resolve(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
+  resolve(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
+    const mayAsk = this.#options.unknownConnection === "ask" || this.joining;
+    return mayAsk ? this.search(connectionId, signal) : Promise.resolve(this.lookup(connectionId));
+  }
+
+  /** See `Directory.search`. */
+  async search(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
     const route = this.lookup(connectionId);
     if (route !== undefined) return route;
-    if (this.#options.unknownConnection === "fail" && !this.joining) return undefined;
     if (!isConnectionId(connectionId)) return undefined;
     await this.#questions.ask(connectionId, this.#replication.sessions(), ask, signal);
     return this.lookup(connectionId);

@@ -1739,6 +1739,19 @@ describe("a node that does not answer", () => {
     expect(b.events).toContain("down c timeout");
   });
 
+  test("remove() finds a client at the event `nodeup` of its node, even if unknownConnection is `fail`", async () => {
+    await using it = await world({ unknownConnection: "fail" });
+    const { sim, a, b } = it;
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    sim.hub.partition([["b"]]);
+    await sim.clock.runUntil(() => a.events.includes("down b timeout"));
+    const removed = Promise.withResolvers<boolean>();
+    a.cluster.on("nodeup", () => removed.resolve(a.cluster.channel("news").remove("bob")));
+    sim.hub.heal();
+    expect(await sim.settle(removed.promise)).toBe(true);
+  });
+
   test.each([["news", 10], ["room:1", 3_600]])(
     "a second subscriber of %s on the same node waits less than %d ms for a silent node",
     async (name, limitMs) => {
