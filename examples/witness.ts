@@ -1,5 +1,5 @@
 /**
- * A witness: the third voter of a cluster of two nodes. It takes no clients and keeps no replicated state.
+ * A witness: the third voter of a cluster of two nodes. It takes no clients and does not store the shared state.
  * It has the flags of `examples/node.ts`. With `--data-dir` it can vote again right after a restart. Without
  * `--data-dir`, it can vote again once both nodes are running.
  *
