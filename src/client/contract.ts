@@ -270,6 +270,8 @@ export interface ClientChannel {
    * subscribed. Rejects like `FlotillaClient.request()`, and also with `unauthorized` if the client may not
    * publish. To be sure that this client gets its own message, await `subscribe()` first.
    *
+   * The channel's name and two more bytes count towards the node's size limit (`messageBytes`).
+   *
    * Publications that are sent on one connection to one channel keep their order. After a reconnect, a
    * publication can overtake an earlier one that still waits for `authorize`. This includes a publication that the
    * SDK repeats because it was lost with the old connection. To prevent this, await each call.
