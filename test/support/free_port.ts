@@ -26,10 +26,9 @@ export async function freePort(): Promise<number> {
 function claim(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createSocket("udp4").once("error", () => socket.close(() => resolve(false)));
-    socket.bind(port, "127.0.0.1", () => {
-      socket.unref();
-      resolve(true);
-    });
+    // After `bind()`, Deno would ignore `unref()`, and the process would never end.
+    socket.unref();
+    socket.bind(port, "127.0.0.1", () => resolve(true));
   });
 }
 
