@@ -72,7 +72,7 @@ export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
   readonly directory: Pick<
     Directory,
-    "joining" | "localConnection" | "localConnections" | "lookup" | "resolve"
+    "joining" | "localConnection" | "localConnections" | "lookup" | "search"
   >;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom" | "makeRoomOutsideReserve" | "bytesMax">;
@@ -470,8 +470,9 @@ export class Channels {
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
     const { deliveryTimeoutMs, peerTimeoutMs } = this.#context.options;
     // The connection's node replies only after all nodes have confirmed the subscription. An unresponsive
-    // node can delay the reply by up to `peerTimeoutMs`.
-    const timeoutMs = Math.min(peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
+    // node can delay the reply by up to `peerTimeoutMs`. If only the packets to that node are lost, the delay doubles:
+    // the node keeps sending pings until its own timeout.
+    const timeoutMs = Math.min(2 * peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
     await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) }, { timeoutMs });
   }
 
@@ -498,7 +499,7 @@ export class Channels {
     const { directory } = this.#context;
     let denied: number | undefined;
     for (;;) {
-      const route = directory.lookup(connectionId) ?? await directory.resolve(connectionId);
+      const route = directory.lookup(connectionId) ?? await directory.search(connectionId);
       // The route may be missing because this node is not running. In that case, `joined()` rejects with
       // `not-running`.
       if (route === undefined) await this.#context.joined();
