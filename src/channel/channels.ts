@@ -75,7 +75,7 @@ export interface ChannelsContext {
     "joining" | "localConnection" | "localConnections" | "lookup" | "search"
   >;
   /** The memory budget for messages queued for this node's clients. */
-  readonly memory: Pick<ClientMemory, "makeRoom" | "makeRoomOutsideReserve" | "bytesMax">;
+  readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;

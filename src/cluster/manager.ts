@@ -429,7 +429,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
    * enough memory.
    */
   makeRoomForClient(): boolean {
-    return this.#parts.outboxes.memory.makeRoomOutsideReserve(0);
+    return this.#parts.outboxes.memory.makeRoom(0, false);
   }
 
   /** See `Serving.clientFrame`. */

@@ -24,7 +24,10 @@ export const SLOW_MS = 1_000;
 /** How often the node checks that its event loop is running, in ms: see `#activeMs()`. */
 const TICK_MS = 100;
 
-/** 1/8 of the memory budget is a reserve: see `makeRoomOutsideReserve()`. */
+/**
+ * 1/8 of the memory budget is reserved for connected clients that keep up with their messages. Clients that stop
+ * reading cannot be evicted for `SLOW_MS`, and could otherwise fill the whole budget in that time.
+ */
 const RESERVE_SHARE = 8;
 
 /**
@@ -76,25 +79,17 @@ export class ClientMemory extends ByteBudget {
 
   /**
    * Evicts slow consumers until the budget has room for `bytes`. Returns false if it cannot free enough
-   * memory.
+   * memory. If `mayUseReserve` is false, the reserve must also stay free: see `RESERVE_SHARE`.
    */
-  makeRoom(bytes: number): boolean {
-    while (!this.fits(bytes)) {
+  makeRoom(bytes: number, mayUseReserve = true): boolean {
+    const needed = mayUseReserve ? bytes : bytes + this.bytesMax / RESERVE_SHARE;
+    while (!this.fits(needed)) {
       const [slowest] = this.#rounds;
       if (slowest === undefined || this.#activeMs() - slowest[1].since < SLOW_MS) return false;
       this.#rounds.delete(slowest[0]);
       slowest[0].makeRoom();
     }
     return true;
-  }
-
-  /**
-   * Like `makeRoom()`, but also keeps the reserve free. The reserve is for connected clients that keep up with
-   * their messages. Clients that stop reading cannot be evicted for `SLOW_MS`, and could otherwise fill the whole
-   * budget in that time.
-   */
-  makeRoomOutsideReserve(bytes: number): boolean {
-    return this.makeRoom(bytes + this.bytesMax / RESERVE_SHARE);
   }
 
   /**

@@ -266,8 +266,9 @@ export class Outbox implements Consumer {
       if (this.full) return this.#refuse(done);
     }
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
-    if (bounded && !this.#findMemory(heldBytes, mayUseReserve)) return done("backpressure");
-    // Finding memory evicts slow consumers, so it may have closed this outbox.
+    const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
+    if (bounded && !this.#memory.makeRoom(heldBytes, keepsUp || mayUseReserve)) return done("backpressure");
+    // `makeRoom()` evicts slow consumers, so it may have closed this outbox.
     if (this.#state !== state) return done("closed");
     this.#memory.add(heldBytes);
     const weight = bounded ? bytes + MESSAGE_OVERHEAD_BYTES : 0;
@@ -289,13 +290,6 @@ export class Outbox implements Consumer {
     if (typeof data !== "string") entry.data = compactBytes(data);
     this.#makeQueues();
     this.#queue.pushBack(entry);
-  }
-
-  /** Returns whether this client may use `bytes` more of the memory that all clients share. */
-  #findMemory(bytes: number, mayUseReserve: boolean): boolean {
-    const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
-    if (keepsUp || mayUseReserve) return this.#memory.makeRoom(bytes);
-    return this.#memory.makeRoomOutsideReserve(bytes);
   }
 
   /**
@@ -557,7 +551,7 @@ export class Outbox implements Consumer {
     return this.#acceptedWeight - this.#countedFrom >= this.options.outboxBytesMax;
   }
 
-  /** The position in `#acceptedWeight` from which messages count towards `outboxBytesMax`. */
+  /** Messages after this position in `#acceptedWeight` count towards `outboxBytesMax`. */
   get #countedFrom(): number {
     const settled = this.#settledWeight;
     return this.#exemptTo > settled ? this.#exemptTo : Math.max(this.#longTo, settled);

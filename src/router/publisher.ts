@@ -114,7 +114,7 @@ export interface PublisherContext {
   /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
   readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
   /** The memory budget for messages queued for this node's clients. */
-  readonly memory: Pick<ClientMemory, "makeRoom" | "makeRoomOutsideReserve" | "bytesMax">;
+  readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
   /** Resolves when this node has discovered its peers. Publications wait for it. */
@@ -371,7 +371,7 @@ export class Publisher implements LinkService {
    * turn of the event loop ends, and until then every recipient's copy takes memory.
    */
   #attemptFor(copies: Copies, deadline: number): Attempt {
-    const { clock, recipients, heard } = this.#context;
+    const { clock, memory, recipients, heard } = this.#context;
     const { audience, except, head } = copies.to;
     // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
     // clients.
@@ -391,7 +391,7 @@ export class Publisher implements LinkService {
         const { connectionId, outbox } = connection;
         if (connectionId === except) continue;
         const mayUseReserve = this.#share.fits(copyBytes);
-        if (waiting === undefined && (this.#findMemory(copyBytes, mayUseReserve) || isLate)) {
+        if (waiting === undefined && (memory.makeRoom(copyBytes, mayUseReserve) || isLate)) {
           if (this.#turnCopies++ === 0) this.#resetAfterTurn();
           tally.add();
           const copy = copies.for(outbox.sink);
@@ -404,11 +404,6 @@ export class Publisher implements LinkService {
       remaining = waiting;
       return waiting === undefined ? { connections: tally.accepted, unknown: tally.unknown } : undefined;
     };
-  }
-
-  #findMemory(bytes: number, mayUseReserve: boolean): boolean {
-    const { memory } = this.#context;
-    return mayUseReserve ? memory.makeRoom(bytes) : memory.makeRoomOutsideReserve(bytes);
   }
 
   #resetAfterTurn(): void {

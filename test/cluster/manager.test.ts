@@ -282,7 +282,7 @@ describe("a node of the cluster", () => {
     node.cluster.registerConnection("alice", {}, sink);
     const leaving = node.cluster.shutdown();
     await sim.clock.runUntil(() => sink.received.length === 1);
-    // Two of these replies fill the largest burst, and the third fills the queue behind it.
+    // Two of these replies reach the 16 MiB limit of a burst. The third then reaches `outboxBytesMax`.
     const long = "x".repeat(9_000_000);
     for (const [number, data] of [long, long, long, long, "paid"].entries()) {
       void node.cluster.reply("alice", sink, Promise.resolve(encodeReply(number, data)));

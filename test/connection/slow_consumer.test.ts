@@ -223,7 +223,7 @@ describe("a burst of messages over several turns", () => {
     expect(await mebibytesUntilClosed(fixture, 10)).toBe(16 + 1 - 0.25);
   });
 
-  test("messages that the node has held back prolong a burst only until 16 MiB are queued", async () => {
+  test("delayed messages extend a burst only until 16 MiB are queued", async () => {
     const { clock, outbox } = new Fixture(0, { slowConsumer: "drop" });
     const data = new Uint8Array(MIB / 4);
     for (let count = 0; count < 100; count++) {
@@ -233,7 +233,7 @@ describe("a burst of messages over several turns", () => {
     expect(outbox.queuedBytes / MIB).toBe(16 + 1);
   });
 
-  test("in its first turn, a burst may use more than half of the node's memory", () => {
+  test("within one turn of the event loop, a burst may use more than half of the node's memory", () => {
     const fixture = new Fixture(0, {}, 10 * MIB);
     for (let count = 0; count < 32; count++) fixture.send(quarter);
     expect(fixture.outbox.queuedBytes).toBe(8 * MIB);
@@ -337,7 +337,7 @@ describe("the memory for all clients", () => {
     expect(memory.used).toBe(0);
   });
 
-  test("clients that have just stopped reading leave memory for a client that keeps up", () => {
+  test("a fast client still gets messages when stalled clients have filled all memory except the reserve", () => {
     const clock = new SimClock();
     const node = new Outboxes(clock, { clientBytesMax: 16_384 * KIB });
     const send = (outbox: Outbox): string[] => {

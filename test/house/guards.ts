@@ -212,7 +212,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "data for many slow clients fill the memory of a node",
     file: "src/connection/outbox.ts",
-    guard: 'if (bounded && !this.#findMemory(heldBytes, mayUseReserve)) return done("backpressure");',
+    guard:
+      'if (bounded && !this.#memory.makeRoom(heldBytes, keepsUp || mayUseReserve)) return done("backpressure");',
     instead: "",
     testFile: "test/connection/slow_consumer.test.ts",
     testName:
@@ -224,7 +225,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#heldBytes < this.options.sinkBytesMax;",
     instead: "true;",
     testFile: "test/connection/slow_consumer.test.ts",
-    testName: "clients that have just stopped reading leave memory for a client that keeps up",
+    testName:
+      "a fast client still gets messages when stalled clients have filled all memory except the reserve",
   },
   {
     harm: "publications to subscribers that stop reading use up the memory reserve",
@@ -547,7 +549,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "this.#weight - weight < BURST_BYTES_MAX",
     instead: "true",
     testFile: "test/connection/slow_consumer.test.ts",
-    testName: "messages that the node has held back prolong a burst only until 16 MiB are queued",
+    testName: "delayed messages extend a burst only until 16 MiB are queued",
   },
   {
     harm: "a client without any rights makes a node queue errors for longer than one burst",
