@@ -6,6 +6,7 @@ import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox, Pace } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -85,6 +86,8 @@ export interface ChannelsContext {
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
   /** Resolves once this node has joined the cluster. Calls that involve peers wait until then. */
   readonly joined: Joined;
+  /** Returns false for a peer that is known to be a guest or a witness. */
+  readonly mayHaveClients: (nodeId: string) => boolean;
 }
 
 /** The options for subscribing a local client to a channel. */
@@ -499,10 +502,7 @@ export class Channels {
     const { directory } = this.#context;
     let denied: number | undefined;
     for (;;) {
-      const route = directory.lookup(connectionId) ?? await directory.search(connectionId);
-      // The route may be missing because this node is not running. In that case, `joined()` rejects with
-      // `not-running`.
-      if (route === undefined) await this.#context.joined();
+      const route = directory.lookup(connectionId) ?? await this.#search(connectionId);
       // Never retries a route whose owner has answered `not-found`, because that could loop forever. `denied`
       // is that route's stamp. If the client has reconnected, its route has a new stamp and is tried.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
@@ -515,6 +515,22 @@ export class Channels {
         denied = route.stamp;
       }
     }
+  }
+
+  /**
+   * Asks the peers for the route to a connection. Rejects with `timeout` if a peer that may have the connection does
+   * not answer. The caller of `remove()` would otherwise believe that the client is not subscribed.
+   */
+  async #search(connectionId: string): Promise<Route | undefined> {
+    const { directory, joined, mayHaveClients } = this.#context;
+    const silent = (await directory.search(connectionId)).find(mayHaveClients);
+    const route = directory.lookup(connectionId);
+    if (route !== undefined) return route;
+    // Rejects with `not-running` if the search has ended because this node has stopped.
+    await joined();
+    if (silent === undefined) return undefined;
+    const why = `node ${shown(silent)} has not answered; try again`;
+    throw new FlotillaError("timeout", `cannot find connection ${shown(connectionId)}: ${why}`);
   }
 
   async #addHere(

@@ -104,8 +104,9 @@ export interface Channel {
    * the connection was not subscribed. May reject with `backpressure` (see `add`), `node-lost`, `timeout` or
    * `not-running`.
    *
-   * Also resolves with false if this node is cut off from the connection's node. The connection then stays
-   * subscribed.
+   * If this node does not know the connection, it asks its peers, and rejects with `timeout` unless they answer
+   * within a second. A peer that was declared down is not asked, although it may only be cut off. The call then
+   * resolves with false, and the connection stays subscribed.
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has

@@ -67,6 +67,11 @@ export class NodeStatuses implements LinkService {
     return this.#peers.get(nodeId) ?? UNKNOWN;
   }
 
+  /** Whether a peer is a host, or has not sent its status yet. */
+  mayBeHost(nodeId: string): boolean {
+    return this.#hosts.has(nodeId) || !this.#peers.has(nodeId);
+  }
+
   /** Whether this node is connected to a peer that can have clients. */
   get hasMetHost(): boolean {
     return this.#hosts.size > 0;

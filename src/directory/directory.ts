@@ -186,8 +186,13 @@ export class Directory implements LinkService {
     return this.#resolver.resolve(connectionId, signal);
   }
 
-  /** Like `resolve()`, but asks the peers even if the option `unknownConnection` is `fail`. */
-  search(connectionId: string): Promise<Route | undefined> {
+  /**
+   * Asks the peers about a connection that `lookup()` does not know. Unlike `resolve()`, ignores the option
+   * `unknownConnection` and the "not found" cache. If a peer has the connection, `lookup()` then returns it.
+   * Otherwise, resolves with the nodeIds of the peers that have not answered within `askTimeoutMs`. May reject with
+   * `backpressure`.
+   */
+  search(connectionId: string): Promise<string[]> {
     return this.#resolver.search(connectionId);
   }
 

@@ -19,7 +19,7 @@ interface Question {
   readonly id: string;
   /** The peers that have not answered yet. */
   readonly asked: Set<Session>;
-  readonly waiters: Set<() => void>;
+  readonly waiters: Set<(silent: readonly Session[]) => void>;
   deadline: Deadline<Question> | undefined;
 }
 
@@ -65,26 +65,38 @@ export class Questions {
 
   /**
    * Asks `peers` whether they own the connection `id`. Resolves when a peer has the connection, when every
-   * peer has answered no or gone down, after `askTimeoutMs`, or when `signal` fires.
+   * peer has answered no or gone down, or when `signal` fires. The result is then empty. After `askTimeoutMs`,
+   * resolves with the peers that have not answered. Returns undefined if too many questions are in flight.
    */
   ask(
     id: string,
     peers: Iterable<Session>,
     send: SendQuestion,
     signal?: AbortSignal,
-  ): Promise<void> {
-    if (signal?.aborted || this.#isNobodys(id)) return Promise.resolve();
-    const question = this.#byId.get(id) ?? this.#begin(id, peers, send);
-    if (question === undefined) return Promise.resolve();
+  ): Promise<readonly Session[]> | undefined {
+    const asked = new Set(peers);
+    if (signal?.aborted || (asked.size === 0 && !this.#isJoining)) return Promise.resolve([]);
+    const question = this.#byId.get(id) ?? this.#begin(id, asked, send);
+    if (question === undefined) return undefined;
     return new Promise((resolve) => {
-      const waiter = (): void => {
+      const waiter = (silent: readonly Session[]): void => {
         question.waiters.delete(waiter);
-        signal?.removeEventListener("abort", waiter);
-        resolve();
+        signal?.removeEventListener("abort", abort);
+        resolve(silent);
       };
+      const abort = (): void => waiter([]);
       question.waiters.add(waiter);
-      signal?.addEventListener("abort", waiter);
+      signal?.addEventListener("abort", abort);
     });
+  }
+
+  /** Whether `id` is in the "not found" cache. */
+  isMissing(id: string): boolean {
+    const until = this.#nobody.get(id);
+    if (until === undefined) return false;
+    if (this.#clock.now() < until) return true;
+    this.#nobody.delete(id);
+    return false;
   }
 
   /**
@@ -141,9 +153,7 @@ export class Questions {
     this.#nobody.clear();
   }
 
-  #begin(id: string, peers: Iterable<Session>, send: SendQuestion): Question | undefined {
-    const asked = new Set(peers);
-    if (asked.size === 0 && !this.#isJoining) return undefined;
+  #begin(id: string, asked: Set<Session>, send: SendQuestion): Question | undefined {
     if (this.#byId.size >= QUESTIONS_MAX) {
       this.#counters.questionsRefused++;
       return undefined;
@@ -181,21 +191,13 @@ export class Questions {
         break;
       }
     }
-    this.#end(question);
+    this.#end(question, [...question.asked]);
   }
 
-  #end(question: Question): void {
+  #end(question: Question, silent: readonly Session[] = []): void {
     if (question.deadline !== undefined) this.#deadlines.cancel(question.deadline);
     this.#byId.delete(question.id);
     this.#byNumber.delete(question.number);
-    for (const waiter of [...question.waiters]) waiter();
-  }
-
-  #isNobodys(id: string): boolean {
-    const until = this.#nobody.get(id);
-    if (until === undefined) return false;
-    if (this.#clock.now() < until) return true;
-    this.#nobody.delete(id);
-    return false;
+    for (const waiter of [...question.waiters]) waiter(silent);
   }
 }

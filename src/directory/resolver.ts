@@ -1,6 +1,6 @@
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
-import { shown } from "../lib/errors.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
@@ -74,18 +74,22 @@ export class Resolver {
   }
 
   /** See `Directory.resolve`. */
-  resolve(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
+  async resolve(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
+    const route = this.lookup(connectionId);
     const mayAsk = this.#options.unknownConnection === "ask" || this.joining;
-    return mayAsk ? this.search(connectionId, signal) : Promise.resolve(this.lookup(connectionId));
+    if (route !== undefined || !mayAsk) return route;
+    if (!isConnectionId(connectionId) || this.#questions.isMissing(connectionId)) return undefined;
+    await this.#questions.ask(connectionId, this.#replication.sessions(), ask, signal);
+    return this.lookup(connectionId);
   }
 
   /** See `Directory.search`. */
-  async search(connectionId: string, signal?: AbortSignal): Promise<Route | undefined> {
-    const route = this.lookup(connectionId);
-    if (route !== undefined) return route;
-    if (!isConnectionId(connectionId)) return undefined;
-    await this.#questions.ask(connectionId, this.#replication.sessions(), ask, signal);
-    return this.lookup(connectionId);
+  async search(connectionId: string): Promise<string[]> {
+    if (!isConnectionId(connectionId)) return [];
+    const silent = await this.#questions.ask(connectionId, this.#replication.sessions(), ask);
+    if (silent !== undefined) return silent.map(({ nodeId }) => nodeId);
+    const why = `${QUESTIONS_MAX} searches are in progress; try again later`;
+    throw new FlotillaError("backpressure", `cannot search for connection ${shown(connectionId)}: ${why}`);
   }
 
   /** See `Directory.describe`. */

@@ -4,6 +4,7 @@ import { Attendance } from "../../src/channel/attendance.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
 import { MemberQueries, type PageQuery } from "../../src/channel/member_queries.ts";
 import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
+import { QUESTIONS_MAX } from "../../src/directory/options.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
@@ -1770,6 +1771,37 @@ describe("a node that does not answer", () => {
     a.cluster.on("nodeup", () => removed.resolve(a.cluster.channel("news").remove("bob")));
     sim.hub.heal();
     expect(await sim.settle(removed.promise)).toBe(true);
+  });
+
+  test("add() and remove() reject with `timeout` if a node that may have the connection does not answer", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    sim.hub.block("b", "a");
+    b.connect("bob");
+    const news = a.cluster.channel("news");
+    expect(await sim.settle(codeOf(news.remove("bob")))).toBe("timeout");
+    // The first search has left bob in the "not found" cache.
+    expect(await sim.settle(codeOf(news.add("bob")))).toBe("timeout");
+  });
+
+  test("remove() resolves with false for an unknown connection if only a guest does not answer", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    await sim.node("g", { guest: true });
+    await sim.whole();
+    await sim.clock.advance(100);
+    sim.hub.partition([["g"]]);
+    expect(await sim.settle(a.cluster.channel("news").remove("bob"))).toBe(false);
+    expect(a.events).not.toContain("down g timeout");
+  });
+
+  test("remove() rejects with `backpressure` if too many unknown connections are being searched for", async () => {
+    await using it = await world();
+    const { sim, a } = it;
+    const news = a.cluster.channel("news");
+    const calls = Array.from({ length: QUESTIONS_MAX }, (_, index) => news.remove(`unknown-${index}`));
+    expect(await sim.settle(codeOf(news.remove("bob")))).toBe("backpressure");
+    await sim.settle(Promise.all(calls));
   });
 
   test.each([["news", 10], ["room:1", 3_600]])(

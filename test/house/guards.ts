@@ -413,6 +413,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a client is closed with 1002 if its new credentials are longer than a URL may be",
   },
   {
+    harm: "remove() resolves although a banned client stays subscribed on a slow node",
+    file: "src/channel/channels.ts",
+    guard: "if (silent === undefined) return undefined;",
+    instead: "return undefined;",
+    testFile: "test/channel/channels.test.ts",
+    testName:
+      "add() and remove() reject with `timeout` if a node that may have the connection does not answer",
+  },
+  {
     harm: "clients block a node with oversized subscribe requests",
     file: "src/server/client_channels.ts",
     guard: "if (data.length <= REQUEST_CHARACTERS_MAX) return data;",
