@@ -104,9 +104,9 @@ export interface Channel {
    * the connection was not subscribed. May reject with `backpressure` (see `add`), `node-lost`, `timeout` or
    * `not-running`.
    *
-   * If this node does not know the connection, it asks its peers, and rejects with `timeout` unless they answer
-   * within a second. A peer that was declared down is not asked, although it may only be cut off. The call then
-   * resolves with false, and the connection stays subscribed.
+   * If this node does not know the connection, it asks its peers, and rejects with `timeout` if one of them needs
+   * more than a second to answer. A peer that was declared down is not asked, although it may only be cut off. The
+   * call then resolves with false, and the connection stays subscribed.
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has

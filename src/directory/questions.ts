@@ -90,6 +90,11 @@ export class Questions {
     });
   }
 
+  /** Whether a question about `id` is in flight. */
+  isPending(id: string): boolean {
+    return this.#byId.has(id);
+  }
+
   /** Whether `id` is in the "not found" cache. */
   isMissing(id: string): boolean {
     const until = this.#nobody.get(id);

@@ -86,6 +86,11 @@ export class Resolver {
   /** See `Directory.search`. */
   async search(connectionId: string): Promise<string[]> {
     if (!isConnectionId(connectionId)) return [];
+    // The peers may have answered a pending question before the connection opened. So only its "yes" counts.
+    if (this.#questions.isPending(connectionId)) {
+      await this.#questions.ask(connectionId, this.#replication.sessions(), ask);
+      if (this.lookup(connectionId) !== undefined) return [];
+    }
     const silent = await this.#questions.ask(connectionId, this.#replication.sessions(), ask);
     if (silent !== undefined) return silent.map(({ nodeId }) => nodeId);
     const why = `${QUESTIONS_MAX} searches are in progress; try again later`;

@@ -1784,6 +1784,19 @@ describe("a node that does not answer", () => {
     expect(await sim.settle(codeOf(news.add("bob")))).toBe("timeout");
   });
 
+  test("remove() finds a client that connected after its node had answered an earlier search", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    sim.hub.setFaults({ latencyMs: 200 }, "b", "a");
+    const early = a.cluster.routeText("bob", "too early");
+    await sim.clock.advance(50);
+    b.connect("bob");
+    const added = b.cluster.channel("news").add("bob");
+    await sim.clock.advance(50);
+    expect(await sim.settle(a.cluster.channel("news").remove("bob"))).toBe(true);
+    await sim.settle(Promise.all([early, added]));
+  });
+
   test("remove() resolves with false for an unknown connection if only a guest does not answer", async () => {
     await using it = await world();
     const { sim, a } = it;
