@@ -88,6 +88,8 @@ export interface ChannelsContext {
   readonly joined: Joined;
   /** Returns false for a peer that is known to be a guest or a witness. */
   readonly mayHaveClients: (nodeId: string) => boolean;
+  /** Returns a running node that may have clients, and that this node has not been able to connect to yet. */
+  readonly unmetHost: () => string | undefined;
 }
 
 /** The options for subscribing a local client to a channel. */
@@ -522,8 +524,8 @@ export class Channels {
    * not answer. The caller of `remove()` would otherwise believe that the client is not subscribed.
    */
   async #search(connectionId: string): Promise<Route | undefined> {
-    const { directory, joined, mayHaveClients } = this.#context;
-    const silent = (await directory.search(connectionId)).find(mayHaveClients);
+    const { directory, joined, mayHaveClients, unmetHost } = this.#context;
+    const silent = (await directory.search(connectionId)).find(mayHaveClients) ?? unmetHost();
     const route = directory.lookup(connectionId);
     if (route !== undefined) return route;
     // Rejects with `not-running` if the search has ended because this node has stopped.

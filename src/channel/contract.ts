@@ -91,8 +91,9 @@ export interface Channel {
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication of the nodes that are connected to its node.
    * Rejects with `not-found` if no node has the connection, and with `backpressure` if the connection is in too
-   * many channels, or if 10,000 calls of `add()` and `remove()` are already waiting for its node. May also reject
-   * with `invalid-option`, `too-large`, `node-lost`, `timeout` or `not-running`.
+   * many channels, if 10,000 calls of `add()` and `remove()` are already waiting for its node, or if this node must
+   * search for the connection and is already searching for 10,000 others. May also reject with `invalid-option`,
+   * `too-large`, `node-lost`, `timeout` (see `remove`) or `not-running`.
    *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
@@ -105,8 +106,9 @@ export interface Channel {
    * `not-running`.
    *
    * If this node does not know the connection, it asks its peers, and rejects with `timeout` if one of them needs
-   * more than a second to answer. A peer that was declared down is not asked, although it may only be cut off. The
-   * call then resolves with false, and the connection stays subscribed.
+   * more than a second to answer, or if this node has not been able to connect to one yet. A peer that was declared
+   * down is not asked, although it may only be cut off. The call then resolves with false, and the connection stays
+   * subscribed.
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has

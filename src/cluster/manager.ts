@@ -126,6 +126,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options: { ...options, ...routerOptions },
       joined: (options) => this.#joined("use channels", options),
       mayHaveClients: (nodeId) => this.#statuses.mayBeHost(nodeId),
+      unmetHost: () => this.#statuses.unmetHost,
     });
     this.#nodeRequests = new NodeRequests({
       links,

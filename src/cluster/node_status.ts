@@ -72,6 +72,11 @@ export class NodeStatuses implements LinkService {
     return this.#hosts.has(nodeId) || !this.#peers.has(nodeId);
   }
 
+  /** A host that a peer is connected to, but that this node has never met. */
+  get unmetHost(): string | undefined {
+    return [...this.#namedBy.values()].flat().find((named) => this.#links.peer(named) === undefined);
+  }
+
   /** Whether this node is connected to a peer that can have clients. */
   get hasMetHost(): boolean {
     return this.#hosts.size > 0;

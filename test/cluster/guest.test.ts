@@ -147,6 +147,21 @@ describe("a guest whose transport discovers a node late, as a broker does if the
     expect(bob.received.map((frame) => frame[0])).toEqual(kinds);
     await sim.stop();
   });
+
+  test("rejects remove() with `timeout` while the node is missing, because it may have the connection", async () => {
+    const sim = new SimCluster(1);
+    await sim.node("a");
+    const b = await sim.node("b");
+    b.connect("bob");
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    sim.hub.cut("b", "guest");
+    const news = (await sim.node("guest", { guest: true })).cluster.channel("news");
+    expect(await sim.settle(codeOf(news.remove("bob")))).toBe("timeout");
+    await sim.settle(b.cluster.shutdown({ force: true }));
+    await sim.clock.advance(100);
+    expect(await sim.settle(news.remove("bob"))).toBe(false);
+    await sim.stop();
+  });
 });
 
 test("a guest waits for a node that is discovered late, even if the node is draining", async () => {

@@ -422,6 +422,14 @@ const PROTECTIONS: readonly Guard[] = [
       "add() and remove() reject with `timeout` if a node that may have the connection does not answer",
   },
   {
+    harm: "remove() on a guest resolves although a banned client stays subscribed on a busy node",
+    file: "src/channel/channels.ts",
+    guard: " ?? unmetHost()",
+    instead: "",
+    testFile: "test/cluster/guest.test.ts",
+    testName: "rejects remove() with `timeout` while the node is missing, because it may have the connection",
+  },
+  {
     harm: "clients block a node with oversized subscribe requests",
     file: "src/server/client_channels.ts",
     guard: "if (data.length <= REQUEST_CHARACTERS_MAX) return data;",
