@@ -95,6 +95,9 @@ export interface Channel {
    * search for the connection and is already searching for 10,000 others. May also reject with `invalid-option`,
    * `too-large`, `node-lost`, `timeout` (see `remove`) or `not-running`.
    *
+   * If a client has just reconnected to another node, this node learns of it after a short delay, usually a few
+   * milliseconds. Until then, the call may subscribe the old socket, or reject with `not-found`.
+   *
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
    * identity. If `authorize` then refuses the client, the connection leaves the channel despite `add()`.
