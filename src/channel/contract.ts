@@ -108,10 +108,10 @@ export interface Channel {
    * the connection was not subscribed. May reject with `backpressure` (see `add`), `node-lost`, `timeout` or
    * `not-running`.
    *
-   * If this node does not know the connection, it asks its peers, and rejects with `timeout` if one of them needs
-   * more than a second to answer, or if this node has not been able to connect to one yet. A peer that was declared
-   * down is not asked, although it may only be cut off. The call then resolves with false, and the connection stays
-   * subscribed.
+   * If this node does not know the connection, it asks its peers. The call rejects with `timeout` if a peer needs more
+   * than a second to answer, or reports a node that this node has not reached yet. A node that was declared down, or
+   * that this node has not heard of, is not asked. If such a node has the connection, the call resolves with false,
+   * and the connection stays subscribed.
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has
