@@ -430,6 +430,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "rejects remove() with `timeout` while the node is missing, because it may have the connection",
   },
   {
+    harm: "remove() resolves although a banned client has connected during an earlier search",
+    file: "src/directory/resolver.ts",
+    guard: "this.#questions.isPending(connectionId)",
+    instead: "false",
+    testFile: "test/channel/channels.test.ts",
+    testName: "remove() finds a client that connected after its node had answered an earlier search",
+  },
+  {
     harm: "clients block a node with oversized subscribe requests",
     file: "src/server/client_channels.ts",
     guard: "if (data.length <= REQUEST_CHARACTERS_MAX) return data;",
