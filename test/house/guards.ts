@@ -1322,6 +1322,14 @@ const GUARANTEES: readonly Guard[] = [
     testFile: "test/socket_io/local_servers.test.ts",
     testName: "a busy node gets the answers of other nodes without waiting for its own backlog",
   },
+  {
+    harm: "nodes declare each other down although the broker has come back in time",
+    file: "transports/brokers/persistent_connection.ts",
+    guard: "now - this.#lostAt < QUICK_RETRIES_MS",
+    instead: "now === this.#lostAt",
+    testFile: "test/transports/brokers/transport.test.ts",
+    testName: "nodes keep their sessions if the broker is away for 2.8 s",
+  },
 ];
 
 export const GUARDS: readonly Guard[] = [...PROTECTIONS, ...GUARANTEES];

@@ -14,8 +14,13 @@ const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 2_000;
 /** The timeout for a connection attempt. */
 const OPEN_MS_MAX = 10_000;
-/** The reconnect backoff is reset if the lost connection had been open for longer than this. */
+/** A connection is stable once it has been open for longer than this. */
 const STABLE_MS = 5_000;
+/**
+ * For this long after a stable connection is lost, the node retries without backing off. With longer pauses, the
+ * nodes would declare each other down (`peerTimeoutMs`) although the broker has come back in time.
+ */
+const QUICK_RETRIES_MS = 5_000;
 /**
  * The maximum number of bytes queued for the broker. Each message counts as its length plus
  * `MESSAGE_COST_BYTES`.
@@ -88,6 +93,8 @@ export class PersistentConnection {
   /** The failure reasons already logged during the current outage. */
   readonly #loggedReasons = new Set<string>();
   #lastRefusal: string | undefined;
+  /** When the last stable connection was lost, in `Clock.now()` milliseconds. */
+  #lostAt = -Infinity;
   #onFlushed: () => void = () => {};
   #stopped = false;
   #stopping: Promise<void> | undefined;
@@ -264,12 +271,13 @@ export class PersistentConnection {
 
   #fail(attempt: Attempt, reason: string): void {
     if (attempt.over) return;
-    const lastedMs = this.#options.context.clock.now() - attempt.openedAt;
+    const now = this.#options.context.clock.now();
     this.#end(attempt);
     if (this.#stopped) return;
     const whole = this.#lastRefusal === undefined ? reason : `${reason}; ${this.#lastRefusal}`;
     this.#logFailure(whole, attempt.connection !== undefined);
-    if (lastedMs > STABLE_MS) this.#backoff.reset();
+    if (now - attempt.openedAt > STABLE_MS) this.#lostAt = now;
+    if (now - this.#lostAt < QUICK_RETRIES_MS) this.#backoff.reset();
     this.#connectIn(this.#backoff.next());
   }
 
