@@ -86,10 +86,8 @@ export interface ChannelsContext {
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
   /** Resolves once this node has joined the cluster. Calls that involve peers wait until then. */
   readonly joined: Joined;
-  /** Returns false for a peer that is known to be a guest or a witness. */
-  readonly mayHaveClients: (nodeId: string) => boolean;
-  /** Returns a running node that may have clients, and that this node has not been able to connect to yet. */
-  readonly unmetHost: () => string | undefined;
+  /** See `NodeStatuses.missingHost`. */
+  readonly missingHost: (silentPeers: readonly string[]) => string | undefined;
 }
 
 /** The options for subscribing a local client to a channel. */
@@ -524,8 +522,8 @@ export class Channels {
    * not answer. The caller of `remove()` would otherwise believe that the client is not subscribed.
    */
   async #search(connectionId: string): Promise<Route | undefined> {
-    const { directory, joined, mayHaveClients, unmetHost } = this.#context;
-    const silent = (await directory.search(connectionId)).find(mayHaveClients) ?? unmetHost();
+    const { directory, joined, missingHost } = this.#context;
+    const silent = missingHost(await directory.search(connectionId));
     const route = directory.lookup(connectionId);
     if (route !== undefined) return route;
     // Rejects with `not-running` if the search has ended because this node has stopped.

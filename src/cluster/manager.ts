@@ -125,8 +125,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       logger,
       options: { ...options, ...routerOptions },
       joined: (options) => this.#joined("use channels", options),
-      mayHaveClients: (nodeId) => this.#statuses.mayBeHost(nodeId),
-      unmetHost: () => this.#statuses.unmetHost,
+      missingHost: (silentPeers) => this.#statuses.missingHost(silentPeers),
     });
     this.#nodeRequests = new NodeRequests({
       links,

@@ -67,14 +67,14 @@ export class NodeStatuses implements LinkService {
     return this.#peers.get(nodeId) ?? UNKNOWN;
   }
 
-  /** Whether a peer is a host, or has not sent its status yet. */
-  mayBeHost(nodeId: string): boolean {
-    return this.#hosts.has(nodeId) || !this.#peers.has(nodeId);
-  }
-
-  /** A host that a peer is connected to, but that this node has never met. */
-  get unmetHost(): string | undefined {
-    return [...this.#namedBy.values()].flat().find((named) => this.#links.peer(named) === undefined);
+  /**
+   * Returns a node that may have clients, and whose answer to a question to all peers is missing. This is one of
+   * `silentPeers`, or a host that a peer has named but that this node has not met. A peer may have clients unless its
+   * status says otherwise.
+   */
+  missingHost(silentPeers: readonly string[]): string | undefined {
+    return silentPeers.find((nodeId) => this.#hosts.has(nodeId) || !this.#peers.has(nodeId)) ??
+      [...this.#namedBy.values()].flat().find((named) => this.#links.peer(named) === undefined);
   }
 
   /** Whether this node is connected to a peer that can have clients. */
