@@ -13,7 +13,7 @@ import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts"
 import { admissionOf } from "../../src/server/admission.ts";
 import { opener } from "../../src/server/clients.ts";
 import { FakeSocket } from "../client/fake_node.ts";
-import { firstSeed } from "../support/measure.ts";
+import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -273,7 +273,10 @@ class World {
 
 test("SDK clients keep correct lists of users while tabs and nodes come and go", async () => {
   const first = firstSeed(1);
-  for (let seed = first; seed < first + scale(20, 1_000); seed++) {
+  const rounds = scale(20, 1_000);
+  // Reports the seed first, so that a run that times out can be repeated.
+  report("presence", { seed: first, rounds });
+  for (let seed = first; seed < first + rounds; seed++) {
     const world = new World(seed);
     await world.run();
     const { problems, trace } = world;
