@@ -36,6 +36,11 @@ export class NodeStatuses implements LinkService {
   readonly #hosts = new Set<string>();
   /** Maps each peer's nodeId to the hosts listed in its latest status. The peer was connected to those hosts. */
   readonly #namedBy = new Map<string, readonly string[]>();
+  /**
+   * Caches the hosts in `#namedBy`, without duplicates. Each peer may name all other hosts, and thousands of searches
+   * may end in one turn of the event loop.
+   */
+  #named: readonly string[] | undefined;
   #own: NodeStatus = UNKNOWN;
   /** Called when a peer begins to accept clients: at its startup, or when it stops draining. */
   onTarget: () => void = () => {};
@@ -73,8 +78,9 @@ export class NodeStatuses implements LinkService {
    * status says otherwise.
    */
   missingHost(silentPeers: readonly string[]): string | undefined {
+    this.#named ??= [...new Set([...this.#namedBy.values()].flat())];
     return silentPeers.find((nodeId) => this.#hosts.has(nodeId) || !this.#peers.has(nodeId)) ??
-      [...this.#namedBy.values()].flat().find((named) => this.#links.peer(named) === undefined);
+      this.#named.find((named) => this.#links.peer(named) === undefined);
   }
 
   /** Whether this node is connected to a peer that can have clients. */
@@ -96,6 +102,7 @@ export class NodeStatuses implements LinkService {
   down(session: Session, reason: DownReason): void {
     this.#peers.delete(session.nodeId);
     this.#namedBy.delete(session.nodeId);
+    this.#named = undefined;
     if (!this.#hosts.delete(session.nodeId) || reason === "stopping") return;
     // A starting peer may be waiting for the lost host, because this node has named it.
     for (const other of this.#links.sessions()) this.#tell(other);
@@ -112,6 +119,7 @@ export class NodeStatuses implements LinkService {
     const named = asList(others, "a list of nodes").map((id) => asText(id, NODE_ID_BYTES_MAX, "a nodeId"));
     if (asWhole(isHost, 0, 1, "a flag") === 1) this.#hosts.add(session.nodeId);
     this.#namedBy.set(session.nodeId, named);
+    this.#named = undefined;
     this.#peers.set(session.nodeId, status);
     if (!wasTarget && isTarget(status)) this.onTarget();
   }

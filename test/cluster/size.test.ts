@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { ClusterLinks } from "../../src/link/links.ts";
 import { report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
@@ -51,4 +52,25 @@ describe("a large cluster", () => {
     },
     120_000,
   );
+
+  test("remove() of an unknown connection checks each node once, even though every peer names that node", async () => {
+    const sim = new SimCluster(1);
+    for (let index = 0; index < 5; index++) await sim.node(`node ${index}`);
+    await sim.whole();
+    const { cluster } = await sim.node("last");
+    await sim.clock.runUntil(() => cluster.ready);
+    const { peer } = ClusterLinks.prototype;
+    let checks = 0;
+    ClusterLinks.prototype.peer = function (nodeId) {
+      checks++;
+      return peer.call(this, nodeId);
+    };
+    try {
+      expect(await sim.settle(cluster.channel("news").remove("nobody"))).toBe(false);
+    } finally {
+      ClusterLinks.prototype.peer = peer;
+    }
+    expect(checks).toBeLessThanOrEqual(5);
+    await sim.stop();
+  });
 });

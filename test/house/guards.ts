@@ -424,7 +424,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "remove() on a guest resolves although a banned client stays subscribed on a busy node",
     file: "src/cluster/node_status.ts",
-    guard: "[...this.#namedBy.values()].flat()",
+    guard: "[...new Set([...this.#namedBy.values()].flat())]",
     instead: "[]",
     testFile: "test/cluster/guest.test.ts",
     testName: "rejects remove() with `timeout` while the node is missing, because it may have the connection",
