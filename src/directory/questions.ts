@@ -23,8 +23,8 @@ interface Question {
   deadline: Deadline<Question> | undefined;
 }
 
-/** Asks one peer whether it owns the connection `id`. `number` identifies the question. */
-type SendQuestion = (peer: Session, number: number, id: string) => void;
+/** Asks `peers` whether they own the connection `id`. `number` identifies the question. */
+type SendQuestion = (peers: Iterable<Session>, number: number, id: string) => void;
 
 export class Questions {
   readonly #clock: Clock;
@@ -142,7 +142,7 @@ export class Questions {
     this.#nobody.clear();
     for (const { asked, id, number } of this.#byId.values()) {
       asked.add(peer);
-      send(peer, number, id);
+      send([peer], number, id);
     }
   }
 
@@ -174,7 +174,7 @@ export class Questions {
     this.#byId.set(id, question);
     this.#byNumber.set(question.number, question);
     this.#counters.questionsAsked++;
-    for (const peer of asked) send(peer, question.number, id);
+    send(asked, question.number, id);
     return question;
   }
 

@@ -173,8 +173,9 @@ export class Resolver {
   }
 }
 
-function ask(session: Session, question: number, id: string): void {
-  send(session, { kind: "ask", question, id });
+function ask(peers: Iterable<Session>, question: number, id: string): void {
+  const frame = encodeFrame({ kind: "ask", question, id });
+  for (const peer of peers) peer.send(CONTROL, DIRECTORY_PORT, frame);
 }
 
 function send(session: Session, frame: DirectoryFrame): void {

@@ -1,5 +1,7 @@
 import { describe, expect, test } from "bun:test";
+import { DIRECTORY_PORT } from "../../src/directory/contract.ts";
 import { ClusterLinks } from "../../src/link/links.ts";
+import { LinkSession } from "../../src/link/session.ts";
 import { report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
@@ -71,6 +73,25 @@ describe("a large cluster", () => {
       ClusterLinks.prototype.peer = peer;
     }
     expect(checks).toBeLessThanOrEqual(5);
+    await sim.stop();
+  });
+
+  test("a search for an unknown connection encodes one question for all peers", async () => {
+    const sim = new SimCluster(1);
+    const { cluster } = await sim.node("first");
+    for (let index = 0; index < 3; index++) await sim.node(`node ${index}`);
+    await sim.whole();
+    await sim.clock.runUntil(() => cluster.ready);
+    const { send } = LinkSession.prototype;
+    const frames: Uint8Array[] = [];
+    LinkSession.prototype.send = function (lane, port, frame, head) {
+      if (port === DIRECTORY_PORT) frames.push(frame);
+      return send.call(this, lane, port, frame, head);
+    };
+    const removed = cluster.channel("news").remove("nobody");
+    LinkSession.prototype.send = send;
+    expect([frames.length, new Set(frames).size]).toEqual([3, 1]);
+    expect(await sim.settle(removed)).toBe(false);
     await sim.stop();
   });
 });
