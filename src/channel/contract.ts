@@ -182,6 +182,9 @@ export interface User {
    * for nodes that are known to have no connections of the user. A slow node may therefore also close a
    * connection that the user opens after the call has resolved.
    *
+   * Each call sends a request to every node, and a burst of calls is not spread over time. To close many users,
+   * await a few hundred calls at a time. With ten nodes, 10,000 calls at once block this node for seconds.
+   *
    * Do not call this method in `authenticate` to end the user's older connections: it would refuse the new
    * connection too. To allow only one connection per user, return the userId as `connectionId` as well.
    */
