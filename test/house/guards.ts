@@ -1344,7 +1344,15 @@ const GUARANTEES: readonly Guard[] = [
     guard: "now - this.#lostAt < QUICK_RETRIES_MS",
     instead: "now === this.#lostAt",
     testFile: "test/transports/brokers/transport.test.ts",
-    testName: "nodes keep their sessions if the broker is away for 2.8 s",
+    testName: "nodes keep their sessions if the broker is away for 2.8 s, long after the previous outage",
+  },
+  {
+    harm: "nodes declare each other down if the broker is away briefly twice in a row",
+    file: "transports/brokers/persistent_connection.ts",
+    guard: "const STABLE_MS = 1_000;",
+    instead: "const STABLE_MS = 5_000;",
+    testFile: "test/transports/brokers/transport.test.ts",
+    testName: "nodes keep their sessions if the broker is away for 2.8 s, soon after the previous outage",
   },
 ];
 

@@ -14,8 +14,8 @@ const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 2_000;
 /** The timeout for a connection attempt. */
 const OPEN_MS_MAX = 10_000;
-/** A connection is stable once it has been open for longer than this. */
-const STABLE_MS = 5_000;
+/** A connection is stable if it has delivered messages and has been open for longer than this. */
+const STABLE_MS = 1_000;
 /**
  * For this long after a stable connection is lost, the node retries without backing off. With longer pauses, the
  * nodes would declare each other down (`peerTimeoutMs`) although the broker has come back in time.
@@ -276,7 +276,7 @@ export class PersistentConnection {
     if (this.#stopped) return;
     const whole = this.#lastRefusal === undefined ? reason : `${reason}; ${this.#lastRefusal}`;
     this.#logFailure(whole, attempt.connection !== undefined);
-    if (now - attempt.openedAt > STABLE_MS) this.#lostAt = now;
+    if (attempt.echoes.passed && now - attempt.openedAt > STABLE_MS) this.#lostAt = now;
     if (now - this.#lostAt < QUICK_RETRIES_MS) this.#backoff.reset();
     this.#connectIn(this.#backoff.next());
   }

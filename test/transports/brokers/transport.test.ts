@@ -145,28 +145,34 @@ describe("BrokerTransport", () => {
     expect([a.log[1], a.log.length, broker.open]).toEqual(["the broker works again", 2, 1]);
   });
 
-  test("nodes keep their sessions if the broker is away for 2.8 s", async () => {
-    const clock = newClock();
-    const broker = new FakeBroker(clock);
-    const options = { clusterName: "one", secret: "only the nodes know" };
-    const random = seededRandom(1);
-    const nodes = ["a", "b", "c"].map((nodeId) => {
-      const context = { nodeId, clock, random, logger: silentLogger };
-      const transport = new BrokerTransport(broker.brokers(), { ...options, dev: false }, context);
-      return new ClusterLinks(transport, options, context);
-    });
-    for (const links of nodes) void links.start();
-    for (let outage = 0; outage < 10; outage++) {
+  test.each([
+    ["long", 8_000],
+    ["soon", 3_000],
+  ])(
+    "nodes keep their sessions if the broker is away for 2.8 s, %s after the previous outage",
+    async (_when, upMs) => {
+      const clock = newClock();
+      const broker = new FakeBroker(clock);
+      const options = { clusterName: "one", secret: "only the nodes know" };
+      const random = seededRandom(1);
+      const nodes = ["a", "b", "c"].map((nodeId) => {
+        const context = { nodeId, clock, random, logger: silentLogger };
+        const transport = new BrokerTransport(broker.brokers(), { ...options, dev: false }, context);
+        return new ClusterLinks(transport, options, context);
+      });
+      for (const links of nodes) void links.start();
+      for (let outage = 0; outage < 10; outage++) {
+        await clock.advance(upMs);
+        broker.state = "refuses";
+        broker.cut();
+        await clock.advance(2_800);
+        broker.state = "up";
+      }
       await clock.advance(8_000);
-      broker.state = "refuses";
-      broker.cut();
-      await clock.advance(2_800);
-      broker.state = "up";
-    }
-    await clock.advance(8_000);
-    const sessions = nodes.map((links) => [links.stats().sessionsStarted, links.stats().sessionsEnded]);
-    expect(sessions).toEqual([[2, 0], [2, 0], [2, 0]]);
-  });
+      const sessions = nodes.map((links) => [links.stats().sessionsStarted, links.stats().sessionsEnded]);
+      expect(sessions).toEqual([[2, 0], [2, 0], [2, 0]]);
+    },
+  );
 
   test("a broker transport backs off if the broker stays away after a lost connection", async () => {
     const { clock, broker } = await two();
@@ -177,6 +183,15 @@ describe("BrokerTransport", () => {
     const before = broker.attempts.length;
     await clock.advance(60_000);
     expect(broker.attempts.length - before < 80).toBe(true);
+  });
+
+  test("a broker transport backs off if its connections open but deliver nothing", async () => {
+    const { clock, broker } = await two();
+    broker.mute = true;
+    await clock.advance(30_000);
+    const before = broker.attempts.length;
+    await clock.advance(60_000);
+    expect(broker.attempts.length - before).toBeLessThan(36);
   });
 
   test("a broker transport logs each distinct failure reason once per outage", async () => {
