@@ -86,7 +86,7 @@ export interface ChannelsContext {
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
   /** Resolves once this node has joined the cluster. Calls that involve peers wait until then. */
   readonly joined: Joined;
-  /** See `NodeStatuses.missingHost`. */
+  /** Returns a node that may have clients, and that a search has missed. `silentPeers` have not answered. */
   readonly missingHost: (silentPeers: readonly string[]) => string | undefined;
 }
 

@@ -73,14 +73,18 @@ export class NodeStatuses implements LinkService {
   }
 
   /**
-   * Returns a node that may have clients, and whose answer to a question to all peers is missing. This is one of
-   * `silentPeers`, or a host that a peer has named but that this node has not met. A peer may have clients unless its
-   * status says otherwise.
+   * Returns a host that a search for a connection has missed: one of `silentPeers`, which have not answered, or a
+   * host that this node could not ask. A peer counts as a host until its status arrives.
    */
   missingHost(silentPeers: readonly string[]): string | undefined {
-    this.#named ??= [...new Set([...this.#namedBy.values()].flat())];
     return silentPeers.find((nodeId) => this.#hosts.has(nodeId) || !this.#peers.has(nodeId)) ??
-      this.#named.find((named) => this.#links.peer(named) === undefined);
+      this.#unmetHost;
+  }
+
+  /** A host that a peer has named, but that this node has not met. */
+  get #unmetHost(): string | undefined {
+    this.#named ??= [...new Set([...this.#namedBy.values()].flat())];
+    return this.#named.find((named) => this.#links.peer(named) === undefined);
   }
 
   /** Whether this node is connected to a peer that can have clients. */
@@ -90,9 +94,8 @@ export class NodeStatuses implements LinkService {
 
   /** Whether every peer has sent its status, and this node has met all nodes that the peers have named. */
   get hasMetAll(): boolean {
-    return [...this.#links.sessions()].every(({ nodeId }) =>
-      this.#namedBy.get(nodeId)?.every((named) => this.#links.peer(named) !== undefined)
-    );
+    const hasAllStatuses = [...this.#links.sessions()].every(({ nodeId }) => this.#peers.has(nodeId));
+    return hasAllStatuses && this.#unmetHost === undefined;
   }
 
   up(session: Session): void {

@@ -74,9 +74,11 @@ export class Questions {
     send: SendQuestion,
     signal?: AbortSignal,
   ): Promise<readonly Session[]> | undefined {
-    const asked = new Set(peers);
-    if (signal?.aborted || (asked.size === 0 && !this.#isJoining)) return Promise.resolve([]);
-    const question = this.#byId.get(id) ?? this.#begin(id, asked, send);
+    if (signal?.aborted) return Promise.resolve([]);
+    const pending = this.#byId.get(id);
+    const asked = pending?.asked ?? new Set(peers);
+    if (asked.size === 0 && !this.#isJoining) return Promise.resolve([]);
+    const question = pending ?? this.#begin(id, asked, send);
     if (question === undefined) return undefined;
     return new Promise((resolve) => {
       const waiter = (silent: readonly Session[]): void => {
@@ -90,7 +92,7 @@ export class Questions {
     });
   }
 
-  /** Whether a question about `id` is in flight. */
+  /** Whether this node is already asking its peers about the connection `id`. */
   isPending(id: string): boolean {
     return this.#byId.has(id);
   }

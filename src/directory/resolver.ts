@@ -86,7 +86,8 @@ export class Resolver {
   /** See `Directory.search`. */
   async search(connectionId: string): Promise<string[]> {
     if (!isConnectionId(connectionId)) return [];
-    // The peers may have answered a pending question before the connection opened. So only its "yes" counts.
+    // A peer may have answered a pending question before the connection opened. So asks again unless that
+    // question finds the connection.
     if (this.#questions.isPending(connectionId)) {
       await this.#questions.ask(connectionId, this.#replication.sessions(), ask);
       if (this.lookup(connectionId) !== undefined) return [];

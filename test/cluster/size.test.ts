@@ -55,7 +55,7 @@ describe("a large cluster", () => {
     120_000,
   );
 
-  test("remove() of an unknown connection checks each node once, even though every peer names that node", async () => {
+  test("remove() of an unknown connection looks up each node once, and not once for each peer", async () => {
     const sim = new SimCluster(1);
     for (let index = 0; index < 5; index++) await sim.node(`node ${index}`);
     await sim.whole();

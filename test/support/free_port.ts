@@ -26,7 +26,7 @@ export async function freePort(): Promise<number> {
 function claim(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createSocket("udp4").once("error", () => socket.close(() => resolve(false)));
-    // After `bind()`, Deno would ignore `unref()`, and the process would never end.
+    // `unref()` must come before `bind()`. Otherwise, Deno ignores it, and the process never ends.
     socket.unref();
     socket.bind(port, "127.0.0.1", () => resolve(true));
   });

@@ -185,7 +185,7 @@ describe("BrokerTransport", () => {
     expect(broker.attempts.length - before < 80).toBe(true);
   });
 
-  test("a broker transport backs off if its connections open but deliver nothing", async () => {
+  test("a broker transport backs off if the broker accepts connections but delivers no messages", async () => {
     const { clock, broker } = await two();
     broker.mute = true;
     await clock.advance(30_000);
