@@ -174,16 +174,13 @@ export interface User {
   /**
    * Closes all connections of the user. Resolves with the number of closed connections. `code` is 1000 by
    * default. If a node does not answer in time, its connections are not counted and may still be open.
-   * Rejects with `backpressure` if 10,000 calls are already waiting for one node. The user may then still be
+   * Rejects with `backpressure` if 10,000 requests are already waiting for one node. The user may then still be
    * connected to that node, so call again.
    *
    * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
    * reconnecting SDK client retries a refused handshake unless the code is 4001. The call waits at most 500 ms
    * for nodes that are known to have no connections of the user. A slow node may therefore also close a
    * connection that the user opens after the call has resolved.
-   *
-   * Each call sends a request to every node, and a burst of calls is not spread over time. To close many users,
-   * await a few hundred calls at a time. With ten nodes, 10,000 calls at once block this node for seconds.
    *
    * Do not call this method in `authenticate` to end the user's older connections: it would refuse the new
    * connection too. To allow only one connection per user, return the userId as `connectionId` as well.

@@ -1,7 +1,8 @@
 import { CLOSE } from "../lib/close_codes.ts";
+import { Deque } from "../lib/deque.ts";
 
-/** The maximum number of closed users that a node remembers. */
-const USERS_MAX = 10_000;
+/** The maximum number of closes that a node remembers. */
+const CLOSES_MAX = 10_000;
 
 export interface Close {
   readonly code: number;
@@ -16,8 +17,10 @@ const RETRY: Close = { code: CLOSE.internal, reason: "the handshake took too lon
  * that were in progress at that time. The calls are numbered from 1.
  */
 export class RecentCloses {
-  /** Each user's latest close, oldest first. */
+  /** Each user's latest close. */
   readonly #byUser = new Map<string, Close & { readonly number: number }>();
+  /** The userIds of the remembered closes, oldest first. */
+  readonly #order = new Deque<string>();
   #count = 0;
   #lastForgotten = 0;
 
@@ -27,13 +30,13 @@ export class RecentCloses {
   }
 
   add(userId: string, { code, reason }: Close): void {
-    this.#byUser.delete(userId);
     this.#byUser.set(userId, { code, reason, number: ++this.#count });
-    for (const [oldest, { number }] of this.#byUser) {
-      if (this.#byUser.size <= USERS_MAX) break;
-      this.#byUser.delete(oldest);
-      this.#lastForgotten = number;
-    }
+    this.#order.pushBack(userId);
+    const oldest = this.#order.size > CLOSES_MAX ? this.#order.popFront() : undefined;
+    // Keeps a user who was closed again later.
+    if (oldest === undefined || this.#byUser.get(oldest)?.number !== this.#count - CLOSES_MAX) return;
+    this.#byUser.delete(oldest);
+    this.#lastForgotten = this.#count - CLOSES_MAX;
   }
 
   /** Returns how to close a user's handshake that began at `count`, or undefined if it may proceed. */

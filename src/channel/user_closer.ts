@@ -11,8 +11,28 @@ import type { Close, RecentCloses } from "./recent_closes.ts";
 /** How long `User.close()` waits for a node that has no known connections of the user, in ms. */
 const NOTICE_WAIT_MS = 500;
 
+/** The maximum number of closes in one request. */
+const BATCH_CLOSES_MAX = 100;
+
 interface CloseRequest extends Close {
   readonly userId: string;
+}
+
+/** One call of `User.close()`. */
+interface Call {
+  readonly request: CloseRequest;
+  /** The nodes that are known to have connections of the user. */
+  readonly owners: readonly string[];
+  /** How many connections the nodes have reported as closed so far. */
+  closed: number;
+}
+
+/** The requests that tell each node about a batch of calls. */
+interface Notices {
+  /** By nodeId. Each promise settles when that node has answered. */
+  readonly answered: ReadonlyMap<string, Promise<void>>;
+  /** Settles when all nodes have answered, or after `NOTICE_WAIT_MS`. */
+  readonly waited: Promise<unknown>;
 }
 
 /** Closes all connections of a user, on all nodes. See `User.close`. */
@@ -29,6 +49,8 @@ export class UserCloser {
    * could leave a connected user open.
    */
   readonly #notices: ChannelRequests;
+  /** The batch that further calls can still join. It is sent in the next microtask. */
+  #batch: { readonly calls: Call[]; readonly sent: Promise<Notices> } | undefined;
 
   constructor(
     context: Omit<NodeRequestsContext, "port"> & { readonly links: Pick<Links, "sessions"> },
@@ -40,7 +62,9 @@ export class UserCloser {
     this.#joined = context.joined;
     this.#audiences = audiences;
     this.#recentCloses = recentCloses;
-    const handlers = { close: (args: unknown) => this.#closeHere(args as CloseRequest) };
+    const handlers = {
+      close: (args: unknown) => (args as CloseRequest[]).map((each) => this.#closeHere(each)),
+    };
     this.#requests = new ChannelRequests({ ...context, port: CLOSE_REQUESTS_PORT }, handlers);
     this.#notices = new ChannelRequests({ ...context, port: CLOSE_NOTICES_PORT }, handlers);
   }
@@ -54,22 +78,43 @@ export class UserCloser {
     checkClose(request.code, request.reason);
     await this.#joined();
     const audience = userAudience(request.userId);
-    const [owners, awaited] = [this.#audiences.knownNodesOf(audience), this.#audiences.nodesOf(audience)];
+    const call = { request, owners: this.#audiences.knownNodesOf(audience), closed: 0 };
+    const awaited = this.#audiences.nodesOf(audience).filter((nodeId) => !call.owners.includes(nodeId));
+    await Promise.all([
+      ...call.owners.map((nodeId) => tell(this.#requests, nodeId, [call])),
+      this.#joinBatch(call).then(({ answered, waited }) =>
+        Promise.all([waited, ...awaited.map((nodeId) => answered.get(nodeId))])
+      ),
+    ]);
+    return call.closed;
+  }
+
+  /** Without batches, a burst of calls would cost one request for each call and node, and block this node. */
+  #joinBatch(call: Call): Promise<Notices> {
+    if (this.#batch === undefined || this.#batch.calls.length === BATCH_CLOSES_MAX) {
+      const calls: Call[] = [];
+      const sent = Promise.resolve().then(() => {
+        this.#batch = undefined;
+        return this.#notify(calls);
+      });
+      this.#batch = { calls, sent };
+    }
+    this.#batch.calls.push(call);
+    return this.#batch.sent;
+  }
+
+  /** Tells each node about the calls for which it is not an owner. */
+  #notify(calls: readonly Call[]): Notices {
+    const answered = new Map<string, Promise<void>>();
+    for (const { nodeId } of [this.#links, ...this.#links.sessions()]) {
+      const untold = calls.filter(({ owners }) => !owners.includes(nodeId));
+      if (untold.length > 0) answered.set(nodeId, tell(this.#notices, nodeId, untold));
+    }
     // Uses a separate timer. A request timeout would cancel a queued request, and the peer would never get it.
-    const givenUp = Promise.withResolvers<number>();
-    const timer = this.#clock.timer(NOTICE_WAIT_MS, () => givenUp.resolve(0));
-    const closing = [this.#links, ...this.#links.sessions()].map(async ({ nodeId }) => {
-      const requests = owners.includes(nodeId) ? this.#requests : this.#notices;
-      const closed = requests.call(nodeId, "close", request) as Promise<number>;
-      try {
-        return await (awaited.includes(nodeId) ? closed : Promise.race([closed, givenUp.promise]));
-      } catch (thrown) {
-        skipUnreachable(thrown);
-        return 0;
-      }
-    });
-    const counts = await Promise.all(closing).finally(() => timer.cancel());
-    return counts.reduce((sum, count) => sum + count, 0);
+    const givenUp = Promise.withResolvers<void>();
+    const timer = this.#clock.timer(NOTICE_WAIT_MS, givenUp.resolve);
+    const waited = Promise.race([Promise.all(answered.values()), givenUp.promise]);
+    return { answered, waited: waited.finally(() => timer.cancel()) };
   }
 
   /** Closes the user's connections on this node, and returns their number. */
@@ -83,5 +128,15 @@ export class UserCloser {
   stop(): void {
     this.#requests.stop();
     this.#notices.stop();
+  }
+}
+
+/** Sends the calls to a node in one request, and adds the node's counts to them. */
+async function tell(requests: ChannelRequests, nodeId: string, calls: readonly Call[]): Promise<void> {
+  try {
+    const counts = await requests.call(nodeId, "close", calls.map(({ request }) => request)) as number[];
+    for (const [index, call] of calls.entries()) call.closed += counts[index] ?? 0;
+  } catch (thrown) {
+    skipUnreachable(thrown);
   }
 }

@@ -10,7 +10,6 @@ import {
 } from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
-import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { openClient } from "../support/open_client.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -109,6 +108,18 @@ describe("user().close()", () => {
     expect(open().sink.closedWith?.code).toBe(1_000);
   });
 
+  test("each call of a burst counts its own user's connections, also those that its node does not know yet", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("known", Infinity, { userId: "3" });
+    await sim.clock.advance(10);
+    const tabs = ["150", "7", "150"].map((userId, tab) => b.connect(`${tab}`, Infinity, { userId }));
+    const closing = Array.from({ length: 200 }, (_, id) => a.cluster.user(`${id}`).close(4_000 + id));
+    const counts = Object.entries(await sim.settle(Promise.all(closing))).filter(([, count]) => count > 0);
+    expect(counts).toEqual([["3", 1], ["7", 1], ["150", 2]]);
+    expect(tabs.map(({ closedWith }) => closedWith?.code)).toEqual([4_150, 4_007, 4_150]);
+  });
+
   test("closing 10,000 offline users does not prevent closing a connected user", async () => {
     await using it = await world();
     const { sim, a, b } = it;
@@ -116,25 +127,6 @@ describe("user().close()", () => {
     await sim.clock.advance(10);
     for (let id = 0; id < 10_000; id++) a.cluster.user(`${id}`).close().catch(() => {});
     expect(await sim.settle(a.cluster.user("eve").close())).toBe(1);
-  });
-
-  test("user().close() rejects with `backpressure` if it cannot send its request to the user's node", async () => {
-    await using it = await world();
-    const { sim, a, b } = it;
-    b.connect("1", Infinity, { userId: "ann" });
-    const eve = b.connect("2", Infinity, { userId: "eve" });
-    await sim.clock.advance(10);
-    // At most 10,000 requests to one node may be in flight.
-    for (let count = 0; count < 10_000; count++) a.cluster.user("ann").close().catch(() => {});
-    const code = await sim.settle(codeOf(a.cluster.user("eve").close()));
-    expect([code, eve.closedWith]).toEqual(["backpressure", undefined]);
-  });
-
-  test("user().close() rejects with `backpressure` if it cannot tell a node that may be in a handshake with the user", async () => {
-    await using it = await world();
-    const { sim, a } = it;
-    for (let id = 0; id < 10_000; id++) a.cluster.user(`${id}`).close().catch(() => {});
-    expect(await sim.settle(codeOf(a.cluster.user("eve").close()))).toBe("backpressure");
   });
 });
 

@@ -839,8 +839,16 @@ const PROTECTIONS: readonly Guard[] = [
     file: "src/channel/user_closer.ts",
     guard: "skipUnreachable(thrown);",
     instead: "",
-    testFile: "test/channel/revocation.test.ts",
+    testFile: "test/channel/audiences.test.ts",
     testName: "if it cannot send its request to the user's node",
+  },
+  {
+    harm: "a burst of user().close() calls blocks the node",
+    file: "src/channel/user_closer.ts",
+    guard: "BATCH_CLOSES_MAX = 100",
+    instead: "BATCH_CLOSES_MAX = 1",
+    testFile: "test/channel/audiences.test.ts",
+    testName: "a burst of 10,000 closes of offline users",
   },
   {
     harm: "one client fills the tables of all nodes with subscriptions",
