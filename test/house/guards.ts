@@ -848,7 +848,7 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "BATCH_CLOSES_MAX = 100",
     instead: "BATCH_CLOSES_MAX = 1",
     testFile: "test/channel/audiences.test.ts",
-    testName: "a burst of 10,000 closes of offline users",
+    testName: "a burst of 10,000 closes of offline users takes 100 requests to a peer",
   },
   {
     harm: "one client fills the tables of all nodes with subscriptions",
