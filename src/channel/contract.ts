@@ -182,6 +182,9 @@ export interface User {
    * for nodes that are known to have no connections of the user. A slow node may therefore also close a
    * connection that the user opens after the call has resolved.
    *
+   * A burst of calls is not spread over time, so await a few hundred calls at a time. With ten nodes, 10,000 calls
+   * at once can block this node for seconds: if the users are connected, or if there is an `await` between the calls.
+   *
    * Do not call this method in `authenticate` to end the user's older connections: it would refuse the new
    * connection too. To allow only one connection per user, return the userId as `connectionId` as well.
    */
