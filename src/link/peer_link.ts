@@ -53,7 +53,8 @@ export class PeerLink implements HandshakeLink, SessionLink {
   /** The incarnation named in the peer's latest `goodbye` message. Undefined if none has arrived. */
   #stoppedIncarnation: string | undefined;
   #lastHeardAt = 0;
-  #downAt = 0;
+  /** When the latest session ended or the latest handshake message arrived, whichever was later. */
+  #activeAt = 0;
   #hasLeft = false;
   #suspected = false;
   #resetHeardAt = Number.NEGATIVE_INFINITY;
@@ -169,6 +170,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
   handshake({ keys, message, core, proof }: Signed, path: Path | undefined): Promise<void> {
     if (path === undefined) this.#reachable = true;
     if (message.from !== this.nodeId || message.to !== this.#node.nodeId) return Promise.resolve();
+    this.#activeAt = this.#node.clock.now();
     switch (message.kind) {
       case "hello":
         return this.#responder.onHello(message, core, keys, path);
@@ -295,10 +297,13 @@ export class PeerLink implements HandshakeLink, SessionLink {
     if (!this.#initiator.busy && !this.#node.lossless) this.#initiate();
   }
 
-  /** Whether the peer has been down for so long that `peers()` no longer has to list it. */
+  /**
+   * Whether the peer has been down for so long that `peers()` no longer has to list it. False during a handshake,
+   * because the peer would otherwise wait for the end of a handshake that this node has forgotten.
+   */
   isForgotten(now: number): boolean {
     return this.proven && this.#session === undefined && this.#paths.size === 0 &&
-      now - this.#downAt > (this.#hasLeft ? LEFT_PEER_MEMORY_MS : PEER_MEMORY_MS);
+      now - this.#activeAt > (this.#hasLeft ? LEFT_PEER_MEMORY_MS : PEER_MEMORY_MS);
   }
 
   /**
@@ -342,10 +347,11 @@ export class PeerLink implements HandshakeLink, SessionLink {
     session.end();
     this.#session = undefined;
     this.#suspected = false;
-    this.#downAt = this.#node.clock.now();
-    this.quality.interrupted(this.#downAt);
+    const now = this.#node.clock.now();
+    this.#activeAt = now;
+    this.quality.interrupted(now);
     if (reason === "left") this.#reachable = false;
-    this.#node.down(session, reason, this.#downAt - this.#lastHeardAt);
+    this.#node.down(session, reason, now - this.#lastHeardAt);
     // The path may be broken even if it looks open. The transport opens a new path if the peer is alive.
     if (reason === "timeout" || reason === "fault") path?.close(reason);
     if (reason !== "stopping" && this.hinted && !this.#initiator.busy) this.#retryIn(RETRY_FIRST_MS);

@@ -1362,6 +1362,14 @@ const GUARANTEES: readonly Guard[] = [
     testFile: "test/transports/brokers/transport.test.ts",
     testName: "nodes keep their sessions if the broker is away for 2.8 s, soon after the previous outage",
   },
+  {
+    harm: "a node that starts 10 seconds after its shutdown is cut off from a peer for up to 10 seconds",
+    file: "src/link/peer_link.ts",
+    guard: "this.#activeAt = this.#node.clock.now();",
+    instead: "",
+    testFile: "test/link/crossing.test.ts",
+    testName: "node a connects at once, even if its peer was about to forget it during the handshake",
+  },
 ];
 
 export const GUARDS: readonly Guard[] = [...PROTECTIONS, ...GUARANTEES];

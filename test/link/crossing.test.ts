@@ -299,6 +299,27 @@ describe("a node that restarts in the middle of a handshake", () => {
   );
 });
 
+describe("a node that starts again after a shutdown", () => {
+  test.each(["a", "c"])(
+    "node %s connects at once, even if its peer was about to forget it during the handshake",
+    async (nodeId) => {
+      // A node forgets a peer 10 seconds after the peer has left.
+      for (let awayMs = 9_800; awayMs <= 10_600; awayMs += 100) {
+        const sim = new SimLinks(1, { faults: { latencyMs: 100 } });
+        const [peer, first, second] = [sim.node("b"), sim.node(nodeId), sim.node(nodeId)];
+        await sim.meet(peer, first);
+        await sim.settle(first.links.stop());
+        await sim.clock.advance(awayMs);
+        await sim.start(second);
+        await sim.clock.advance(1_000);
+        expect({ awayMs, met: met([peer, second]), downs: second.count("down") })
+          .toEqual({ awayMs, met: true, downs: 0 });
+        await sim.stop();
+      }
+    },
+  );
+});
+
 describe("two nodes with the same nodeId", () => {
   test(
     "if two nodes with the same nodeId start at the same time, one gets a session and the other fails with `id-in-use`",
