@@ -79,6 +79,17 @@ test("closing 10,000 offline users does not prevent closing a user of a peer tha
   expect(sent.filter((frame) => decoder.decode(frame).includes('"eve"')).length).toBe(1);
 });
 
+test("user().close() waits longer than 500 ms for a peer that is sending a snapshot, but not for other peers", async () => {
+  const { clock, close, receive } = world("ueve");
+  const resolved: string[] = [];
+  void close("ann").then(() => resolved.push("ann"));
+  await clock.advance(1);
+  receive({ kind: "snapshot-begin", number: 1 });
+  void close("bob").then(() => resolved.push("bob"));
+  await clock.advance(1_000);
+  expect(resolved).toEqual(["ann"]);
+});
+
 test("a burst of 10,000 closes of offline users takes 100 requests to a peer", async () => {
   const { clock, close, sent } = world("ueve");
   await clock.advance(1);
