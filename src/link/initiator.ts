@@ -44,7 +44,7 @@ export interface HandshakeLink {
 
 interface Attempt {
   readonly id: Bytes;
-  readonly deadline: number;
+  deadline: number;
   hello: { readonly message: Hello; readonly core: Bytes; readonly ephemeral: Ephemeral } | undefined;
   /** The packet that is retransmitted until the peer answers: first `hello`, then `confirm`. */
   packet: Bytes | undefined;
@@ -196,6 +196,8 @@ export class Initiator {
     if (this.#attempt !== attempt) return;
     const agreement = agree("initiator", hello, reply, confirm, secrets, path);
     attempt.agreed = { agreement, space: this.#link.openSpace(agreement.space) };
+    // The peer starts the session when it gets `confirm`. A timeout just after that would end the session again.
+    attempt.deadline = this.#node.clock.now() + this.#node.options.peerTimeoutMs;
     attempt.repeatMs = REPEAT_FIRST_MS;
     this.#repeat(attempt, packet);
   }

@@ -1370,6 +1370,14 @@ const GUARANTEES: readonly Guard[] = [
     testFile: "test/link/crossing.test.ts",
     testName: "node a connects at once, even if its peer was about to forget it during the handshake",
   },
+  {
+    harm: "a node that has just restarted loses its new session, and the publications that it has sent in it",
+    file: "src/link/initiator.ts",
+    guard: "attempt.deadline = this.#node.clock.now() + this.#node.options.peerTimeoutMs;",
+    instead: "",
+    testFile: "test/link/crossing.test.ts",
+    testName: "a handshake leads to one session, even if the reply arrives just before the attempt times out",
+  },
 ];
 
 export const GUARDS: readonly Guard[] = [...PROTECTIONS, ...GUARANTEES];

@@ -38,6 +38,24 @@ async function expectOneSession(sim: SimLinks, a: SimNode, b: SimNode): Promise<
 
 describe("handshakes", () => {
   test(
+    "a handshake leads to one session, even if the reply arrives just before the attempt times out",
+    async () => {
+      for (let seed = 1; seed <= scale(12, 200); seed++) {
+        const sim = new SimLinks(seed, { faults: { latencyMs: 200 } });
+        const [a, b] = [sim.node("a"), sim.node("b")];
+        sim.hub.block("a", "b");
+        await sim.start(a, b);
+        await sim.clock.advance(4_400);
+        sim.hub.heal();
+        await sim.clock.advance(6_000);
+        expect({ seed, up: [a.count("up"), b.count("up")] }).toEqual({ seed, up: [1, 1] });
+        await sim.stop();
+      }
+    },
+    LIMIT_MS,
+  );
+
+  test(
     "handshakes between two nodes lead to one session at each node, no matter when each node starts",
     async () => {
       for (let seed = 1; seed <= scale(8, 2_000); seed++) {
