@@ -206,9 +206,9 @@ export class Channel implements ClientChannel {
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
       else {
-        // The subscription has failed permanently. The node may still grant a newer subscribe request, so
-        // undo that request by unsubscribing.
-        if (number < this.#lastNumber) void this.#leave();
+        // The subscription has failed permanently. Unsubscribes if the node may still grant a newer subscribe
+        // request, or if it keeps the existing subscription because this update was never sent.
+        if (number < this.#lastNumber || (!isNew && LOCAL_ERRORS.has(error.code))) void this.#leave();
         this.#removed(error);
       }
     } finally {

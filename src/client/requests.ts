@@ -1,4 +1,4 @@
-import { encodeRequest, type ReplyData } from "../client_protocol.ts";
+import { encodeRequest, type ReplyData, TOPIC } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { checkNumber } from "./checks.ts";
@@ -9,7 +9,8 @@ import type { ServerConnection } from "./server_connection.ts";
 const TIMEOUT_MS_DEFAULT = 10_000;
 /**
  * Ordinary requests are refused once this many requests are pending. `isOnce` requests are accepted until
- * twice as many are pending, so that the client can still resubscribe.
+ * twice as many are pending, so that the client can still resubscribe. Requests to unsubscribe are limited only
+ * by their timeout. If one were refused, the client would stay in the channel without knowing it.
  */
 const REQUESTS_MAX = 10_000;
 
@@ -89,7 +90,7 @@ export class Requests {
       };
       this.#pending.set(number, pending);
       if (signal?.aborted === true) abort();
-      else if (this.#pending.size > REQUESTS_MAX * (isOnce ? 2 : 1)) {
+      else if (topic !== TOPIC.unsubscribe && this.#pending.size > REQUESTS_MAX * (isOnce ? 2 : 1)) {
         settle(failure("backpressure", `${this.#pending.size - 1} requests are waiting`));
       } else if (!post(pending.send)) {
         settle(

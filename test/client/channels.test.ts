@@ -431,6 +431,33 @@ test("a client's limit on pending requests does not block resubscribing or unsub
   client.close();
 });
 
+describe("while 20,000 requests are waiting", () => {
+  /** Returns a client that is subscribed to `news`, and has reached its limit on pending requests. */
+  async function overloaded(): ReturnType<typeof connected> {
+    const { client, socket, ...rest } = await connected();
+    await Promise.all([client.channel("news").subscribe(), accept(() => socket)]);
+    for (let count = 0; count < 20_000; count++) void client.channel(`room:${count}`).subscribe();
+    return { client, socket, ...rest };
+  }
+
+  test("unsubscribe() still reaches the node", async () => {
+    const { client, socket } = await overloaded();
+    void client.channel("news").unsubscribe();
+    client.close();
+    expect(socket.frames.at(-1)).toMatchObject({ topic: TOPIC.unsubscribe, data: "news" });
+  });
+
+  test("a client that emits `removed` because it cannot ask for presence also unsubscribes", async () => {
+    const { client, socket } = await overloaded();
+    const room = client.channel("news");
+    room.on("join", () => {});
+    const { code } = await new Promise<FlotillaError>((resolve) => room.on("removed", resolve));
+    client.close();
+    expect(code).toBe("backpressure");
+    expect(socket.frames.at(-1)).toMatchObject({ topic: TOPIC.unsubscribe, data: "news" });
+  });
+});
+
 test("subscribe() no longer asks for presence after the `join` listener is removed", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");

@@ -1378,6 +1378,14 @@ const GUARANTEES: readonly Guard[] = [
     testFile: "test/link/crossing.test.ts",
     testName: "a handshake leads to one session, even if the reply arrives just before the attempt times out",
   },
+  {
+    harm: "unsubscribe() resolves, but a client with many pending requests stays in the channel",
+    file: "src/client/requests.ts",
+    guard: "topic !== TOPIC.unsubscribe &&",
+    instead: "",
+    testFile: "test/client/channels.test.ts",
+    testName: "unsubscribe() still reaches the node",
+  },
 ];
 
 export const GUARDS: readonly Guard[] = [...PROTECTIONS, ...GUARANTEES];
