@@ -1,7 +1,7 @@
 import { SUBPROTOCOL } from "../client_protocol.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
-import { admissionOf } from "./admission.ts";
+import { admissionOf, refusalOfUrl } from "./admission.ts";
 import { type Arrival, type ClientHandlers, opener, socketOptions } from "./clients.ts";
 import type { ClientOptions } from "./contract.ts";
 import { CLIENT_RULES, clientSettings } from "./listen.ts";
@@ -69,7 +69,8 @@ export function acceptor(
     // the first subprotocol that the client offered.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
     const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk, closeCount };
-    const admission = admissionOf(identity, new URL(url).searchParams.get("id"), serving);
+    const admission = refusalOfUrl(url) ??
+      admissionOf(identity, new URL(url).searchParams.get("id"), serving);
     const wanted: WantedUpgrade = {
       open: opener(cluster, options, admission, arrival),
       ...socketOptions(arrival),

@@ -146,6 +146,13 @@ export type Admission =
     readonly reason: string;
   };
 
+/** Returns a refusal if the query of `url` would be slow to parse. Must be called before the query is read. */
+export function refusalOfUrl(url: string): Admission | undefined {
+  const isSlow = decoded(url) === undefined && url.split("&").length > MALFORMED_URL_PARAMETERS_MAX;
+  if (!isSlow) return undefined;
+  return refused("bad-request", CLOSE.unauthorized, "the query must be percent-encoded UTF-8");
+}
+
 /** Identifies the client of one handshake. */
 export async function identify(
   request: Request,
@@ -153,9 +160,8 @@ export async function identify(
   serving: Serving,
   authenticate: RouteOptions["authenticate"],
 ): Promise<Admission> {
-  if (decoded(request.url) === undefined && request.url.split("&").length > MALFORMED_URL_PARAMETERS_MAX) {
-    return refused("bad-request", CLOSE.unauthorized, "the query must be percent-encoded UTF-8");
-  }
+  const refusal = refusalOfUrl(request.url);
+  if (refusal !== undefined) return refusal;
   const wished = new URL(request.url).searchParams.get("id");
   if (wished !== null && !isConnectionId(wished)) {
     return refused("bad-request", CLOSE.unauthorized, `the id must be ${CONNECTION_ID_RULE}`);

@@ -337,6 +337,25 @@ test("acceptor() closes the socket with 1011 if a getter of the identity throws"
   expect(codes).toEqual([1_011]);
 });
 
+test("acceptor() refuses a URL that has many parameters with invalid percent-encoding", async () => {
+  await using it = await world();
+  const accept = acceptor(it.a.cluster);
+  const codesFor = (url: string): number[] => {
+    const codes: number[] = [];
+    const webSocket = Object.assign(new EventTarget(), {
+      readyState: 1,
+      bufferedAmount: 0,
+      send() {},
+      close: (code: number) => void codes.push(code),
+    });
+    accept(webSocket as never, { url, headers: {} });
+    webSocket.dispatchEvent(new Event("close"));
+    return codes;
+  };
+  const urls = ["/ws?zoom=100%", `/ws?${"%C3%A4&".repeat(100)}`, `/ws?${"%ff&".repeat(100)}`];
+  expect(urls.map(codesFor)).toEqual([[], [], [4_001]]);
+});
+
 test("a renewal grants its channels even if the `channels` getter of the old identity has begun to throw", async () => {
   await using it = await world();
   const { sim, a } = it;

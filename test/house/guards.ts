@@ -383,10 +383,18 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "strangers block a node with invalid percent-encoding",
     file: "src/server/admission.ts",
-    guard: "decoded(request.url) === undefined",
+    guard: "decoded(url) === undefined",
     instead: "false",
     testFile: "test/server/limits.test.ts",
     testName: "a client is refused if its URL has many parameters with invalid percent-encoding",
+  },
+  {
+    harm: "strangers block a node that uses acceptor() with invalid percent-encoding",
+    file: "src/server/acceptor.ts",
+    guard: "refusalOfUrl(url) ??",
+    instead: "",
+    testFile: "test/channel/revocation.test.ts",
+    testName: "acceptor() refuses a URL that has many parameters with invalid percent-encoding",
   },
   {
     harm: "strangers block a node on Bun with pipelined requests",
