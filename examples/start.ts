@@ -118,13 +118,8 @@ async function show(): Promise<void> {
   const others = demo.nodes.filter((node) => node !== victim);
   const going = writes.goOn(others);
   await demo.pause(200);
-  const before = writes.acknowledged;
   victim.kill();
-  const gapMs = await demo.until(
-    "a write is acknowledged again",
-    MEET_MS,
-    async () => await writes.isBeyond(before),
-  );
+  const gapMs = await demo.until("a write is acknowledged again", MEET_MS, writes.watchLater());
   await demo.until(
     "the others know one leader",
     MEET_MS,

@@ -17,8 +17,13 @@ export class Writes {
     return this.#kept.length;
   }
 
-  async isBeyond(count: number): Promise<boolean> {
-    return await Promise.resolve(this.acknowledged > count);
+  /**
+   * Returns a condition that holds once a write that begins after this call is acknowledged. Writes in flight
+   * do not count, because a leader may have committed them just before it was killed.
+   */
+  watchLater(): () => Promise<boolean> {
+    const first = this.#next;
+    return () => Promise.resolve(this.#kept.some((number) => number >= first));
   }
 
   async write(node: DemoNode): Promise<void> {
