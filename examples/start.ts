@@ -35,7 +35,7 @@ const { values } = parseArgs({
     "stream-mib": { type: "string", default: "64" },
   },
 });
-const STREAM_BYTES = Number(values["stream-mib"]) * 1_048_576;
+const STREAM_BYTES = Math.ceil(Number(values["stream-mib"]) * 1_048_576);
 if (!Number.isSafeInteger(STREAM_BYTES) || STREAM_BYTES < 1) {
   console.error(`cannot start: --stream-mib must be a number above 0, not ${values["stream-mib"]}`);
   process.exit(2);

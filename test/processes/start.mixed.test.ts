@@ -15,7 +15,8 @@ async function start(...flags: string[]): Promise<{ code: number | null; output:
 
 describe("npm start", () => {
   test("npm start exits with code 0 when all checks of the cluster succeed", async () => {
-    const { code, output } = await start("--stream-mib", String(scale(8, 64)));
+    // 8.1 MiB is not a whole number of bytes.
+    const { code, output } = await start("--stream-mib", String(scale(8.1, 64)));
     expect(output).toContain("All of it held.");
     expect(code).toBe(0);
   }, LIMIT_MS);
