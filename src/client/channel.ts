@@ -207,8 +207,9 @@ export class Channel implements ClientChannel {
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
       else {
         // The subscription has failed permanently. Unsubscribes if the node may still grant a newer subscribe
-        // request, or if it keeps the existing subscription because this update was never sent.
-        if (number < this.#lastNumber || (!isNew && LOCAL_ERRORS.has(error.code))) void this.#leave();
+        // request, or if it keeps an existing subscription because this request was never sent.
+        const mayExist = !isNew || wanted.backoff !== undefined;
+        if (number < this.#lastNumber || (mayExist && LOCAL_ERRORS.has(error.code))) void this.#leave();
         this.#removed(error);
       }
     } finally {

@@ -456,6 +456,29 @@ describe("while 20,000 requests are waiting", () => {
     expect(code).toBe("backpressure");
     expect(socket.frames.at(-1)).toMatchObject({ topic: TOPIC.unsubscribe, data: "news" });
   });
+
+  test("a client that emits `removed` because it cannot retry a subscription also unsubscribes", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock, reconnect: true });
+    await clock.advance(1);
+    const room = client.channel("news");
+    await Promise.all([room.subscribe(), accept(() => node.sockets[0])]);
+    node.sockets[0]?.lose(1006);
+    await clock.advance(1_000);
+    const socket = node.sockets[1];
+    socket?.say(encodeReply(2, new FlotillaError("handler-failed", "no database")));
+    // The request for presence subscribes the client on the node before the retry is due.
+    room.on("join", () => {});
+    await accept(() => socket, 2);
+    const codes: string[] = [];
+    room.on("removed", ({ code }) => void codes.push(code));
+    for (let count = 0; count < 20_000; count++) void client.channel(`room:${count}`).subscribe();
+    await clock.runUntil(() => codes.length > 0);
+    client.close();
+    expect(codes).toEqual(["backpressure"]);
+    expect(socket?.frames.at(-1)).toMatchObject({ topic: TOPIC.unsubscribe, data: "news" });
+  });
 });
 
 test("subscribe() no longer asks for presence after the `join` listener is removed", async () => {
