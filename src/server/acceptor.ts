@@ -17,7 +17,7 @@ const CONNECTING = 0;
 
 /**
  * The options of `acceptor()`. There are no connection limits here: the application's own server must enforce
- * them.
+ * them. It must also check the header `Origin`.
  */
 export interface AcceptorOptions extends ClientOptions, ClientHandlers {}
 
