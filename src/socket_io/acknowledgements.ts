@@ -35,18 +35,21 @@ interface Queue {
 export class Acknowledgements {
   readonly #cluster: AdapterCluster;
   /** By the id of the event. */
-  readonly #callbacks = new Map<string, (value: unknown) => void>();
+  readonly #callbacks = new Map<string, (value: unknown, nodeId: string) => void>();
   /** By nodeId. Has no empty queues. */
   readonly #queues = new Map<string, Queue>();
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
-    cluster.onNodeRequest(REQUEST, (batch) => this.#receive(batch as Bytes));
+    cluster.onNodeRequest(REQUEST, (batch, { nodeId }) => this.#receive(batch as Bytes, nodeId));
     cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
   }
 
-  /** Returns a new id for an event. Calls `acknowledge` for each acknowledgement with that id, until `forget()`. */
-  expect(acknowledge: (value: unknown) => void): string {
+  /**
+   * Returns a new id for an event. Calls `acknowledge` for each acknowledgement with that id, until `forget()`.
+   * `nodeId` is the node of the acknowledging client.
+   */
+  expect(acknowledge: (value: unknown, nodeId: string) => void): string {
     const eventId = hex(this.#cluster.serving.random.bytes(8));
     this.#callbacks.set(eventId, acknowledge);
     return eventId;
@@ -96,11 +99,11 @@ export class Acknowledgements {
     this.#cluster.serving.logger.warn("acknowledgements for another Socket.IO server were lost", { reason });
   }
 
-  #receive(batch: Bytes): void {
+  #receive(batch: Bytes, nodeId: string): void {
     const errors: unknown[] = [];
     for (const [eventId, value] of decodeCbor(batch) as Acknowledgement[]) {
       try {
-        this.#callbacks.get(eventId)?.(decodeValue(value));
+        this.#callbacks.get(eventId)?.(decodeValue(value), nodeId);
       } catch (thrown) {
         // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.
         errors.push(thrown);

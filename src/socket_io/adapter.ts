@@ -180,8 +180,13 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     const timeoutMs = timeoutOf(options.flags);
     let expected = Infinity;
     let received = 0;
+    const receivedByNode = new Map<string, number>();
+    let lost: readonly string[] = [];
     // The callback keeps the event and all its acknowledgements in memory, so it is removed as early as possible.
-    const eventId = this.#acknowledgements.expect((value) => {
+    const eventId = this.#acknowledgements.expect((value, nodeId) => {
+      // A lost node may come back. Socket.IO does not expect its clients, and would take them for other clients.
+      if (lost.includes(nodeId)) return;
+      receivedByNode.set(nodeId, (receivedByNode.get(nodeId) ?? 0) + 1);
       if (++received >= expected) end();
       acknowledge(value);
     });
@@ -190,10 +195,13 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     // A request that times out is removed from the queue, so a short timeout would drop the event. Socket.IO has
     // its own timer for the acknowledgements.
     return this.#ask<number>(message, Math.max(timeoutMs, DELIVERY_MS)).then((answers) => {
-      for (const clients of answers.answers) countClients(clients);
-      if (answers.silent === 0) expected = answers.answers.reduce((sum, clients) => sum + clients, 0);
+      lost = answers.lost;
+      // Socket.IO must also expect the acknowledgements that it has already got from lost nodes.
+      const counts = [...answers.answers, ...lost.flatMap((nodeId) => receivedByNode.get(nodeId) ?? [])];
+      for (const clients of counts) countClients(clients);
+      if (answers.silent === 0) expected = counts.reduce((sum, clients) => sum + clients, 0);
       if (received >= expected) end();
-      return serversIn(answers);
+      return serversIn({ ...answers, answers: counts });
     });
   }
 

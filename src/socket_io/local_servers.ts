@@ -89,9 +89,13 @@ export interface Answers<Answer> {
   readonly answers: readonly Answer[];
   /** How many nodes have not answered in time, or could not be asked. */
   readonly silent: number;
+  /** The nodes that were lost before they answered. They do not count as `silent`. */
+  readonly lost: readonly string[];
 }
 
 type Reply = string | Bytes | FlotillaError;
+/** By nodeId. */
+type Replies = ReadonlyMap<string, Reply>;
 
 /**
  * A message in a batch. `sender` is an id that `join()` has returned, and `lastId` is the highest such id at the time
@@ -186,7 +190,7 @@ export class LocalServers<Message> {
     const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
     this.#track(delivery);
     return delivery.then((replies) => {
-      this.#logFailures(ANSWERS_MISSING, replies);
+      this.#logFailures(ANSWERS_MISSING, [...replies.values()]);
       return answersIn<Answer>(replies);
     });
   }
@@ -223,7 +227,7 @@ export class LocalServers<Message> {
     if (batch.length === 0) return;
     const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
       // A node whose handler failed has logged the error, and may have handled all events.
-      const others = replies.filter((reply) => !hasCode(reply, "handler-failed"));
+      const others = [...replies.values()].filter((reply) => !hasCode(reply, "handler-failed"));
       this.#logFailures("other Socket.IO servers may have missed events", others);
     });
     this.#track(delivery);
@@ -237,17 +241,22 @@ export class LocalServers<Message> {
     }
   }
 
-  /** Resolves with the replies and errors of all nodes. Never rejects. */
-  async #send(batch: readonly Envelope[], timeoutMs: number): Promise<Reply[]> {
+  /** Resolves with the replies and errors of all nodes, or with this node's error if it cannot send. Never rejects. */
+  async #send(batch: readonly Envelope[], timeoutMs: number): Promise<Replies> {
+    const failed = (error: FlotillaError): Replies => new Map([[this.#cluster.nodeId, error]]);
     const bytes = encodeCbor(batch);
     if (!this.#unanswered.take(bytes.byteLength)) {
-      return [new FlotillaError("backpressure", "cannot send to other nodes: too much data is waiting")];
+      return failed(
+        new FlotillaError("backpressure", "cannot send to other nodes: too much data is waiting"),
+      );
     }
     this.#requestsInFlight++;
     try {
-      return [...(await this.#cluster.requestNodes(REQUEST, bytes, { timeoutMs })).values()];
+      return await this.#cluster.requestNodes(REQUEST, bytes, { timeoutMs });
     } catch (thrown) {
-      return [thrown instanceof FlotillaError ? thrown : new FlotillaError("not-running", reasonOf(thrown))];
+      return failed(
+        thrown instanceof FlotillaError ? thrown : new FlotillaError("not-running", reasonOf(thrown)),
+      );
     } finally {
       this.#requestsInFlight--;
       this.#unanswered.give(bytes.byteLength);
@@ -346,9 +355,11 @@ function isFailure(reply: Reply): reply is FlotillaError {
   return reply instanceof FlotillaError && reply.code !== "unsupported" && reply.code !== "node-lost";
 }
 
-function answersIn<Answer>(replies: readonly Reply[]): Answers<Answer> {
+function answersIn<Answer>(byNode: Replies): Answers<Answer> {
+  const replies = [...byNode.values()];
+  const lost = [...byNode.keys()].filter((nodeId) => hasCode(byNode.get(nodeId), "node-lost"));
   const answers = replies.flatMap((reply) =>
     reply instanceof Uint8Array ? decodeValue(reply) as Answer[] : []
   );
-  return { answers, silent: replies.filter(isFailure).length };
+  return { answers, silent: replies.filter(isFailure).length, lost };
 }

@@ -1315,6 +1315,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "a client's long acknowledgements cannot fill the queue that its server needs for events",
   },
   {
+    harm: "a Socket.IO broadcast with acknowledgements succeeds although a client has not answered",
+    file: "src/socket_io/adapter.ts",
+    guard: "lost.includes(nodeId)",
+    instead: "false",
+    testFile: "test/socket_io/adapter.test.ts",
+    testName: "a late acknowledgement from a node that was lost does not replace that of another client",
+  },
+  {
     harm: "the acknowledgements of Socket.IO clients fill a node's memory",
     file: "src/socket_io/acknowledgements.ts",
     guard: "new ByteBudget(WAITING_BYTES_MAX)",

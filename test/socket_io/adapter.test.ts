@@ -3,14 +3,14 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, expect, test } from "bun:test";
 import type { Logger } from "../../mod.ts";
-import { createCluster, silentLogger } from "../../mod.ts";
+import { createCluster, FlotillaError, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
 import type { ClusterAdapter } from "../../src/socket_io/adapter.ts";
 import { createAdapter } from "../../src/socket_io/mod.ts";
 import { encodeValue } from "../../src/socket_io/values.ts";
 import { fasterClock } from "../server/adapter_fixture.ts";
 import { until } from "../support/until.ts";
-import { connectTo, heardBy, startServer, TestServers } from "./servers.ts";
+import { connectTo, heardBy, startServer, type TestServer, TestServers } from "./servers.ts";
 
 /**
  * The timeout in tests where one answer never arrives. Long enough for the other answers on a busy machine.
@@ -652,6 +652,52 @@ describe("nodes", () => {
     expect(await pending).toEqual(["b"]);
     expect((await a.io.timeout(5_000).emitWithAck("who")).sort()).toEqual([0, 1]);
     expect(await a.io.fetchSockets()).toHaveLength(2);
+  });
+
+  test("a late acknowledgement from a node that was lost does not replace that of another client", async () => {
+    await using servers = await three({
+      logger: silentLogger,
+      pingIntervalMs: 200,
+      peerTimeoutMs: PATIENCE_MS,
+    });
+    const [a, b, c] = servers.all;
+    const asked = ({ client }: TestServer) =>
+      new Promise<(value: string) => void>((resolve) => client.once("who", resolve));
+    const callbacks = Promise.all([asked(a), asked(b), asked(c)]);
+    const lost = new Promise((resolve) => a.cluster.on("nodedown", resolve));
+    // Node b gets the event, but node a never learns how many clients b has asked.
+    servers.hub.block("b", "a");
+    const pending = a.io.timeout(30_000).emitWithAck("who");
+    const [[answerA, answerB, answerC]] = await Promise.all([callbacks, lost]);
+    const back = Promise.all(
+      [a, b].map(({ cluster }) => new Promise((resolve) => cluster.on("nodeup", resolve))),
+    );
+    servers.hub.heal();
+    await back;
+    answerA("a");
+    answerB("b");
+    await settled(servers);
+    answerC("c");
+    expect(await pending).toEqual(["a", "c"]);
+  });
+
+  test("acknowledgements from a lost node count if they arrive before the other nodes have answered", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    acknowledge(servers, "who", (index) => index);
+    const { requestNodes } = a.cluster;
+    const answered = Promise.withResolvers<void>();
+    const losingB: typeof requestNodes = async (...args) => {
+      Object.assign(a.cluster, { requestNodes });
+      const replies = await requestNodes(...args);
+      await answered.promise;
+      return replies.set(b.cluster.nodeId, new FlotillaError("node-lost", "the session ended"));
+    };
+    Object.assign(a.cluster, { requestNodes: losingB });
+    const pending = a.io.timeout(PATIENCE_MS).emitWithAck("who");
+    await settled(servers);
+    answered.resolve();
+    expect((await pending).sort()).toEqual([0, 1, 2]);
   });
 
   test("the queue of events for a slow node is limited, and other nodes still get every event", async () => {

@@ -205,7 +205,7 @@ test("a busy node gets the answers of other nodes without waiting for its own ba
   await sim.clock.advance(100);
   const answers = await sim.settle(busy.ask(busyId, "/", "question", 1_000));
   await sim.stop();
-  expect(answers).toEqual({ answers: ["answer"], silent: 0 });
+  expect(answers).toEqual({ answers: ["answer"], silent: 0, lost: [] });
 });
 
 test("a message reaches the other servers of its own node, but not its sender", async () => {
