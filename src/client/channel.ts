@@ -206,8 +206,8 @@ export class Channel implements ClientChannel {
       if (this.#wanted !== wanted || error.code === "node-lost") return;
       if (error.code === "handler-failed" && wanted.backoff) this.#enterLater(wanted.backoff);
       else {
-        // The subscription has failed permanently. Unsubscribes if the node may still grant a newer subscribe
-        // request, or if it keeps an existing subscription because this request was never sent.
+        // The subscription has failed permanently. The client must unsubscribe in two cases: the node may still
+        // grant a newer request, or the node never got this request and so keeps an earlier subscription.
         const mayExist = !isNew || wanted.backoff !== undefined;
         if (number < this.#lastNumber || (mayExist && LOCAL_ERRORS.has(error.code))) void this.#leave();
         this.#removed(error);

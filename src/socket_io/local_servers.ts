@@ -89,7 +89,7 @@ export interface Answers<Answer> {
   readonly answers: readonly Answer[];
   /** How many nodes have not answered in time, or could not be asked. */
   readonly silent: number;
-  /** The nodes that were lost before they answered. They do not count as `silent`. */
+  /** The ids of the nodes that went down before they answered. They do not count as `silent`. */
   readonly lost: readonly string[];
 }
 

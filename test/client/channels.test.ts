@@ -32,6 +32,18 @@ async function accept(socket: () => FakeSocket | undefined, count = 1): Promise<
   socket()?.say(encodeReply(subscriptions(socket()).at(-1)?.number ?? 0, ""));
 }
 
+/** Returns a client that has subscribed to `news` and has just lost its connection. */
+async function disconnected() {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  const client = await node.connect({ clock, reconnect: true });
+  await clock.advance(1);
+  const room = client.channel("news");
+  await Promise.all([room.subscribe(), accept(() => node.sockets[0])]);
+  node.sockets[0]?.lose(1006);
+  return { clock, node, client, room };
+}
+
 describe("subscribe()", () => {
   test("if subscribe() is called while the client is disconnected, it takes effect on the next connection", async () => {
     const node = new FakeNode();
@@ -415,13 +427,7 @@ test("a list from members() omits somebody who left just before a reconnect", as
 });
 
 test("a client's limit on pending requests does not block resubscribing or unsubscribing", async () => {
-  const clock = new SimClock();
-  const node = new FakeNode();
-  const client = await node.connect({ clock, reconnect: true });
-  await clock.advance(1);
-  const room = client.channel("news");
-  await Promise.all([room.subscribe(), accept(() => node.sockets[0])]);
-  node.sockets[0]?.lose(1006);
+  const { clock, node, client, room } = await disconnected();
   for (let count = 0; count < 10_000; count++) void codeOf(room.publish("x"));
   expect(await codeOf(room.publish("x"))).toBe("backpressure");
   await clock.advance(1_000);
@@ -458,17 +464,11 @@ describe("while 20,000 requests are waiting", () => {
   });
 
   test("a client that emits `removed` because it cannot retry a subscription also unsubscribes", async () => {
-    const clock = new SimClock();
-    const node = new FakeNode();
-    const client = await node.connect({ clock, reconnect: true });
-    await clock.advance(1);
-    const room = client.channel("news");
-    await Promise.all([room.subscribe(), accept(() => node.sockets[0])]);
-    node.sockets[0]?.lose(1006);
+    const { clock, node, client, room } = await disconnected();
     await clock.advance(1_000);
     const socket = node.sockets[1];
     socket?.say(encodeReply(2, new FlotillaError("handler-failed", "no database")));
-    // The request for presence subscribes the client on the node before the retry is due.
+    // Adding a `join` listener sends a new subscribe request. The node accepts it before the retry is due.
     room.on("join", () => {});
     await accept(() => socket, 2);
     const codes: string[] = [];
