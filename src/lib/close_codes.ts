@@ -19,6 +19,8 @@ export const CLOSE = {
   tooLarge: 1009,
   /** A handler on the server threw an error. */
   internal: 1011,
+  /** The node has no memory for another client. Sent only if the socket was upgraded by the application. */
+  tryAgainLater: 1013,
   /** Credentials are missing or wrong. */
   unauthorized: 4001,
   /** The client reads too slowly and its queue is full. */

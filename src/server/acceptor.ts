@@ -1,7 +1,7 @@
 import { SUBPROTOCOL } from "../client_protocol.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
-import { admissionOf, refusalOfUrl } from "./admission.ts";
+import { identifyAccepted } from "./admission.ts";
 import { type Arrival, type ClientHandlers, opener, socketOptions } from "./clients.ts";
 import type { ClientOptions } from "./contract.ts";
 import { CLIENT_RULES, clientSettings } from "./listen.ts";
@@ -12,6 +12,7 @@ import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import type { WantedUpgrade } from "./sockets/exchange.ts";
 import { OpenSockets } from "./sockets/open_sockets.ts";
 import { openStandard, type ServerWebSocket } from "./sockets/standard_sockets.ts";
+import { firstOffer } from "./upgrade.ts";
 
 const CONNECTING = 0;
 
@@ -32,7 +33,8 @@ export interface Handshake {
  * For applications that accept WebSockets themselves: returns a function that hands such a socket over to the
  * cluster. From then on, the client of this WebSocket is like all others: it gets messages and streams, and
  * its messages go to `onMessage`. Call the function as soon as the WebSocket exists, before a message
- * arrives. The function closes the WebSocket with 4001 if the identity is null.
+ * arrives. The function closes the WebSocket with 4001 if the identity is null, and with 1013 if the node
+ * has no memory for another client (`clientBytesMax`).
  *
  * The socket may be a standard WebSocket, one of the `ws` package, or one of `Bun.serve` if the server uses
  * `bunSockets()`. SDK clients offer the subprotocol `flotilla.v1`, and the application must accept it. After
@@ -69,10 +71,8 @@ export function acceptor(
     // the first subprotocol that the client offered.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
     const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk, closeCount };
-    const admission = refusalOfUrl(url) ??
-      admissionOf(identity, new URL(url).searchParams.get("id"), serving);
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, admission, arrival),
+      open: opener(cluster, options, identifyAccepted(url, identity, serving), arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };
@@ -105,6 +105,6 @@ function readHandshake({ url = "/", headers, socket = {} }: Handshake): ReadHand
     // The client may have sent an invalid URL or `Host` header.
     url: (URL.parse(url, `http://${read("host")}`) ?? new URL("http://localhost")).href,
     remote: address === undefined ? undefined : { address, port },
-    offer: String(read("sec-websocket-protocol")).split(",")[0]?.trim(),
+    offer: firstOffer(String(read("sec-websocket-protocol") ?? "")),
   };
 }

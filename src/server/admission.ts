@@ -1,4 +1,4 @@
-/** Decides which clients may connect to `GET /ws`, and with which connectionId. */
+/** Decides which clients may connect, and with which connectionId. */
 import { toBase64 } from "../lib/base64.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
@@ -20,6 +20,9 @@ const RANDOM_ID_BYTES = 16;
  * creates an error for each invalid parameter, so thousands of them would block the event loop.
  */
 const MALFORMED_URL_PARAMETERS_MAX = 32;
+
+/** Why a client is refused if `Serving.makeRoomForClient()` fails. */
+export const NO_MEMORY = "too much data waits for other clients (clientBytesMax)";
 
 // --- Origins of web pages ---
 
@@ -147,7 +150,7 @@ export type Admission =
   };
 
 /** Returns a refusal if the query of `url` would be slow to parse. Must be called before the query is read. */
-export function refusalOfUrl(url: string): Admission | undefined {
+function refusalOfUrl(url: string): Admission | undefined {
   const isSlow = decoded(url) === undefined && url.split("&").length > MALFORMED_URL_PARAMETERS_MAX;
   if (!isSlow) return undefined;
   return refused("bad-request", CLOSE.unauthorized, "the query must be percent-encoded UTF-8");
@@ -178,6 +181,16 @@ export async function identify(
     );
   if (!admission.admitted || wished === null || admission.ownId) return admission;
   return refused("unauthorized", CLOSE.unauthorized, "the id belongs to another user");
+}
+
+/**
+ * Like `identify()`, for a client that the application has authenticated and upgraded itself. An `?id=` that
+ * differs from the identity is ignored, because the application's URLs may use that name for something else.
+ */
+export function identifyAccepted(url: string, identity: Identity | null, serving: Serving): Admission {
+  const admission = refusalOfUrl(url) ?? admissionOf(identity, new URL(url).searchParams.get("id"), serving);
+  if (!admission.admitted || serving.makeRoomForClient()) return admission;
+  return refused("too-many", CLOSE.tryAgainLater, NO_MEMORY);
 }
 
 /**

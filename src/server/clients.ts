@@ -22,7 +22,7 @@ import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
-import { type Admission, identify, type IdentityCopy, originAllowed } from "./admission.ts";
+import { type Admission, identify, type IdentityCopy, NO_MEMORY, originAllowed } from "./admission.ts";
 import { asChannelError, ClientChannels } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
@@ -157,8 +157,7 @@ export function opener(
 }
 
 function outOfMemory(): Response {
-  const message = "cannot connect: too much data waits for other clients (clientBytesMax)";
-  return errorResponse(503, "backpressure", message, { "retry-after": RETRY_AFTER });
+  return errorResponse(503, "backpressure", `cannot connect: ${NO_MEMORY}`, { "retry-after": RETRY_AFTER });
 }
 
 /**

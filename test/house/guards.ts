@@ -390,11 +390,19 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "strangers block a node that uses acceptor() with invalid percent-encoding",
-    file: "src/server/acceptor.ts",
+    file: "src/server/admission.ts",
     guard: "refusalOfUrl(url) ??",
     instead: "",
     testFile: "test/channel/revocation.test.ts",
     testName: "acceptor() refuses a URL that has many parameters with invalid percent-encoding",
+  },
+  {
+    harm: "new clients of acceptor() use up the memory reserve",
+    file: "src/server/admission.ts",
+    guard: "serving.makeRoomForClient()) return admission;",
+    instead: "true) return admission;",
+    testFile: "test/server/attach.test.ts",
+    testName: "acceptor() closes new clients with 1013 while the node has no memory for them",
   },
   {
     harm: "strangers block a node on Bun with pipelined requests",

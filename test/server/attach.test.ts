@@ -303,6 +303,18 @@ test("the cluster takes over sockets that the application has upgraded itself", 
   await expectEcho(server, "/anywhere");
 });
 
+test("acceptor() closes new clients with 1013 while the node has no memory for them", async () => {
+  const server = await serveSockets(cluster, { acceptor, bunSockets });
+  ends.push(() => server.close());
+  cluster.hasRoomForClient = false;
+  const refusal = await connect(`ws://127.0.0.1:${server.port}/ws`, { reconnect: false })
+    .then((client) => client.close(), (error: Error) => error.cause);
+  expect(refusal).toEqual({ code: 1013, reason: expect.stringContaining("clientBytesMax") });
+  expect([cluster.connections.size, cluster.rejected["too-many"]]).toEqual([0, 1]);
+  cluster.hasRoomForClient = true;
+  await expectEcho(server, "/ws");
+});
+
 test.each(["text", "ping", "pong"] as const)(
   "acceptor() stops reading from a socket of the ws package that exceeds messagesPerSecond with %s frames",
   async (kind) => {

@@ -121,6 +121,14 @@ describe("limits", () => {
     });
   });
 
+  test("clients get the status 503 while the node has no memory for them", async () => {
+    const { cluster, listener } = await served({});
+    cluster.hasRoomForClient = false;
+    expect([(await connect(listener)).status, cluster.rejected["too-many"]]).toEqual([503, 1]);
+    cluster.hasRoomForClient = true;
+    expect((await connect(listener)).status).toBe(101);
+  });
+
   test("clients get the status 503 once limits.connections is reached, and authenticate is not called for them", async () => {
     let calls = 0;
     const authenticate = (): Identity => ({ tags: { call: String(calls++) } });

@@ -87,6 +87,7 @@ export class FakeCluster implements ServedCluster {
   goodbye: string | null = null;
   storageFault: string | null = null;
   failure: Error | undefined;
+  hasRoomForClient = true;
   /** The port on which the server listens. */
   port = 0;
   readonly outcomes: Map<string, Outcome> = new Map();
@@ -115,7 +116,7 @@ export class FakeCluster implements ServedCluster {
       clock: this.clock,
       random: systemRandom,
       logger: this.logger,
-      makeRoomForClient: () => true,
+      makeRoomForClient: () => this.hasRoomForClient,
       turnAway: () => this.goodbye ?? (this.running ? null : NOWHERE),
       clientFrame: (connectionId, _sink, frame) => {
         if (this.failure !== undefined) throw this.failure;
