@@ -205,7 +205,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   }, PATIENCE_MS);
 
   test(
-    "a user whose server is killed reconnects without leaving the room, and a message to that server is not confirmed",
+    "a user whose server is killed reconnects without leaving the room, and messages to that server are not confirmed",
     async () => {
       await choose(bob, "carl");
       // The server hangs first, so that Carl's page cannot reconnect before it is closed.
@@ -213,8 +213,10 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
       await Promise.all([write(bob, "are you there?"), carl.page.context().close()]);
       await servers[0]?.kill();
       await choose(bob, "everybody");
+      await write(bob, "anybody?");
       await write(ann, "still here");
       await shows(bob, "still here");
+      await shows(bob, "Not confirmed: anybody? (a server does not answer, so some users may miss it)");
       expect(await bob.page.getByText("are you there?").textContent())
         .toBe("Not confirmed: are you there? (the server of carl does not answer)");
       // Carl was connected to the killed server, too. His page is closed, so he does not reconnect, and the
