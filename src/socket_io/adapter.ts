@@ -1,6 +1,6 @@
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { FlotillaError, reasonOf } from "../lib/errors.ts";
+import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
 import type { Acknowledgements } from "./acknowledgements.ts";
@@ -366,28 +366,32 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   /**
    * Calls the listeners for an event from another server, and resolves when a listener acknowledges the
-   * event. Resolves with undefined if this server closes first. Rejects if the value cannot be encoded.
+   * event. Resolves with undefined if this server closes first. Never rejects, because the other servers on this
+   * node would lose their answers, too.
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
     const waits = this.#main.#waits;
-    return new Promise((resolve, reject) => {
+    const { clock, logger } = this.#cluster.serving;
+    return new Promise((resolve) => {
       const answer = (given?: ServerAnswer): void => {
         timer.cancel();
         waits.delete(answer);
         resolve(given);
       };
-      const timer = this.#cluster.serving.clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
+      const timer = clock.timer(ANSWER_MS, () => answer({ isMissing: true }));
       waits.add(answer);
-      const acknowledge = (value: unknown): void => {
+      const attempt = (action: () => void): void => {
         try {
-          // Encodes at once, because the listener may change the value after this call.
-          answer({ isMissing: false, value: encodeValue(value) });
+          action();
         } catch (thrown) {
-          reject(thrown);
-          answer(); // only cancels the timer
+          logger.error("a listener for an event of another Socket.IO server failed", describeThrown(thrown));
+          answer({ isMissing: true });
         }
       };
-      this.#events._onServerSideEmit([...args, acknowledge]);
+      // Encodes at once, because the listener may change the value after this call.
+      const acknowledge = (value: unknown): void =>
+        attempt(() => answer({ isMissing: false, value: encodeValue(value) }));
+      attempt(() => this.#events._onServerSideEmit([...args, acknowledge]));
     });
   }
 }

@@ -620,6 +620,33 @@ describe("events for other servers", () => {
     expect(heard).toEqual([[1], [1], [1]]);
     expect(errors).toEqual(["no luck"]);
   });
+
+  test("an error that a listener throws after it has acknowledged is logged, and the answer counts", async () => {
+    const errors: unknown[] = [];
+    const logger: Logger = { ...silentLogger, error: (_, fields) => void errors.push(fields?.["reason"]) };
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b", { logger })];
+    b.io.on("asked", (callback: (value: string) => void) => {
+      callback("b");
+      throw new Error("no luck");
+    });
+    expect(await a.io.serverSideEmitWithAck("asked")).toEqual(["b"]);
+    expect(errors).toEqual(["no luck"]);
+  });
+
+  test("if a server fails to answer, the answers of the other servers on its node still arrive", async () => {
+    await using servers = new TestServers();
+    const [a, b] = [await servers.start("a"), await servers.start("b", { logger: silentLogger })];
+    b.io.on("asked", () => {
+      throw new Error("no luck");
+    });
+    for (const answer of [1n, "fine"]) {
+      const { io } = await servers.add(b.cluster);
+      io.on("asked", (callback: (value: unknown) => void) => callback(answer));
+    }
+    const failed = await a.io.serverSideEmitWithAck("asked").catch((error: unknown) => error);
+    expect(failed).toMatchObject({ message: "timeout reached: missing 2 responses", responses: ["fine"] });
+  });
 });
 
 describe("nodes", () => {
