@@ -240,9 +240,18 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     }
     const acknowledge = last as (error: Error | null, values: unknown[]) => void;
     const message = { type: "emitWithAck", args: packet.slice(0, -1) } as const;
-    void this.#ask<ServerAnswer>(message, ANSWER_MS + ARRIVAL_MS).then(async ({ answers, silent }) => {
+    const servers = this.#servers;
+    const timeoutMs = ANSWER_MS + ARRIVAL_MS;
+    const asked = servers.ask<ServerAnswer>(
+      this.#id,
+      this.namespace,
+      message,
+      timeoutMs,
+      servers.listenerBudget,
+    );
+    void asked.then(async ({ answers, silent }) => {
       // A listener may emit events before it answers. On a busy node, these events still wait for their turn.
-      await this.#servers.caughtUp();
+      await servers.caughtUp();
       const values = answers.flatMap((answer) => answer.isMissing ? [] : [decodeValue(answer.value)]);
       const missing = answers.length - values.length + silent;
       const error = new FlotillaError("timeout", `timeout reached: missing ${missing} responses`);

@@ -30,6 +30,7 @@ export const DELIVERY_MS = 60_000;
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
  * at startup, when messages pile up until the peers connect. It is also reached if several peers have a full
  * backlog. One slow peer cannot reach it, because `waitingBytesMax` and `BACKLOG_BYTES_MAX` apply first.
+ * Events that await the answer of a listener have a second budget of this size: see `listenerBudget`.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 /**
@@ -113,6 +114,8 @@ export class LocalServers<Message> {
   readonly encodings: PacedQueue;
   /** Paces the decoding of the answers to this node's `fetchSockets()` calls. */
   readonly decodings: PacedQueue;
+  /** Limits the events that await the answer of a listener, so that a slow listener cannot stop other messages. */
+  readonly listenerBudget: ByteBudget = new ByteBudget(UNANSWERED_BYTES_MAX);
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<number, LocalNamespace<Message>>>();
   readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
@@ -178,16 +181,20 @@ export class LocalServers<Message> {
     else if (this.#batch.length === 1) this.#flushLater();
   }
 
-  /** Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. */
+  /**
+   * Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. Until then, the
+   * message counts towards `budget`.
+   */
   ask<Answer>(
     sender: number,
     namespace: string,
     message: Message,
     timeoutMs: number,
+    budget: ByteBudget = this.#unanswered,
   ): Promise<Answers<Answer>> {
     const encoded = encodeValue(message);
     this.#flush();
-    const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs);
+    const delivery = this.#send([[sender, namespace, encoded, this.#lastId]], timeoutMs, budget);
     this.#track(delivery);
     return delivery.then((replies) => {
       this.#logFailures(ANSWERS_MISSING, [...replies.values()]);
@@ -225,7 +232,7 @@ export class LocalServers<Message> {
     this.#batch = [];
     this.#batchBytes = 0;
     if (batch.length === 0) return;
-    const delivery = this.#send(batch, DELIVERY_MS).then((replies) => {
+    const delivery = this.#send(batch, DELIVERY_MS, this.#unanswered).then((replies) => {
       // A node whose handler failed has logged the error, and may have handled all events.
       const others = [...replies.values()].filter((reply) => !hasCode(reply, "handler-failed"));
       this.#logFailures("other Socket.IO servers may have missed events", others);
@@ -242,10 +249,10 @@ export class LocalServers<Message> {
   }
 
   /** Resolves with the replies and errors of all nodes, or with this node's error if it cannot send. Never rejects. */
-  async #send(batch: readonly Envelope[], timeoutMs: number): Promise<Replies> {
+  async #send(batch: readonly Envelope[], timeoutMs: number, budget: ByteBudget): Promise<Replies> {
     const failed = (error: FlotillaError): Replies => new Map([[this.#cluster.nodeId, error]]);
     const bytes = encodeCbor(batch);
-    if (!this.#unanswered.take(bytes.byteLength)) {
+    if (!budget.take(bytes.byteLength)) {
       return failed(
         new FlotillaError("backpressure", "cannot send to other nodes: too much data is waiting"),
       );
@@ -259,7 +266,7 @@ export class LocalServers<Message> {
       );
     } finally {
       this.#requestsInFlight--;
-      this.#unanswered.give(bytes.byteLength);
+      budget.give(bytes.byteLength);
     }
   }
 

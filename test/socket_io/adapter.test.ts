@@ -750,6 +750,24 @@ describe("nodes", () => {
     await until("the slow node gets what has waited", () => (heard[1]?.length ?? 0) > 0, 15_000);
   });
 
+  test(
+    "long server-side events that wait for a slow listener do not make their sender drop other events",
+    async () => {
+      await using servers = new TestServers();
+      const [a, b] = [await servers.start("a", { logger: silentLogger }), await servers.start("b")];
+      let asked = 0;
+      b.io.on("slow", () => void asked++);
+      for (const count of [1, 2, 3]) {
+        a.io.serverSideEmit("slow", Buffer.alloc(22_000_000), () => {});
+        await until("the listener has the event", () => asked === count);
+      }
+      const [heard] = heardBy([b], "news");
+      a.io.emit("news", "x".repeat(1_500_000));
+      await until("the event is there", () => heard?.length === 1);
+    },
+    20_000,
+  );
+
   test("an event that is queued for a slow node still arrives after its acknowledgements have timed out", async () => {
     await using servers = await three({ logger: silentLogger, peerTimeoutMs: 60_000 });
     const [a, , c] = servers.all;
