@@ -19,7 +19,7 @@ export const CLOSE = {
   tooLarge: 1009,
   /** A handler on the server threw an error. */
   internal: 1011,
-  /** The node has no memory for another client. Sent only if the socket was upgraded by the application. */
+  /** The node has no memory for another client. Only `acceptor()` sends this code. */
   tryAgainLater: 1013,
   /** Credentials are missing or wrong. */
   unauthorized: 4001,

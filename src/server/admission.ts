@@ -21,7 +21,7 @@ const RANDOM_ID_BYTES = 16;
  */
 const MALFORMED_URL_PARAMETERS_MAX = 32;
 
-/** Why a client is refused if `Serving.makeRoomForClient()` fails. */
+/** The reason that a client gets when the node has no memory for it. */
 export const NO_MEMORY = "too much data waits for other clients (clientBytesMax)";
 
 // --- Origins of web pages ---

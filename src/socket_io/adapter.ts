@@ -1,3 +1,4 @@
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
@@ -240,18 +241,10 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     }
     const acknowledge = last as (error: Error | null, values: unknown[]) => void;
     const message = { type: "emitWithAck", args: packet.slice(0, -1) } as const;
-    const servers = this.#servers;
-    const timeoutMs = ANSWER_MS + ARRIVAL_MS;
-    const asked = servers.ask<ServerAnswer>(
-      this.#id,
-      this.namespace,
-      message,
-      timeoutMs,
-      servers.listenerBudget,
-    );
+    const asked = this.#ask<ServerAnswer>(message, ANSWER_MS + ARRIVAL_MS, this.#servers.listenerBudget);
     void asked.then(async ({ answers, silent }) => {
       // A listener may emit events before it answers. On a busy node, these events still wait for their turn.
-      await servers.caughtUp();
+      await this.#servers.caughtUp();
       const values = answers.flatMap((answer) => answer.isMissing ? [] : [decodeValue(answer.value)]);
       const missing = answers.length - values.length + silent;
       const error = new FlotillaError("timeout", `timeout reached: missing ${missing} responses`);
@@ -285,8 +278,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     this.#servers.tell(this.#id, this.namespace, messageTo(targetOf(options)));
   }
 
-  #ask<Answer>(message: Message, timeoutMs = ANSWER_MS): Promise<Answers<Answer>> {
-    return this.#servers.ask(this.#id, this.namespace, message, timeoutMs);
+  #ask<Answer>(message: Message, timeoutMs = ANSWER_MS, budget?: ByteBudget): Promise<Answers<Answer>> {
+    return this.#servers.ask(this.#id, this.namespace, message, timeoutMs, budget);
   }
 
   // --- What other servers ask for ---
@@ -375,8 +368,8 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
 
   /**
    * Calls the listeners for an event from another server, and resolves when a listener acknowledges the
-   * event. Resolves with undefined if this server closes first. Never rejects, because the other servers on this
-   * node would lose their answers, too.
+   * event. Resolves with undefined if this server closes first. Never rejects: a rejection would also discard
+   * the answers of the other servers on this node.
    */
   #acknowledged(args: readonly unknown[]): Promise<ServerAnswer | undefined> {
     const waits = this.#main.#waits;

@@ -30,7 +30,7 @@ export const DELIVERY_MS = 60_000;
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
  * at startup, when messages pile up until the peers connect. It is also reached if several peers have a full
  * backlog. One slow peer cannot reach it, because `waitingBytesMax` and `BACKLOG_BYTES_MAX` apply first.
- * Events that await the answer of a listener have a second budget of this size: see `listenerBudget`.
+ * `serverSideEmitWithAck` events have a separate budget of the same size: see `listenerBudget`.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
 /**
@@ -114,7 +114,10 @@ export class LocalServers<Message> {
   readonly encodings: PacedQueue;
   /** Paces the decoding of the answers to this node's `fetchSockets()` calls. */
   readonly decodings: PacedQueue;
-  /** Limits the events that await the answer of a listener, so that a slow listener cannot stop other messages. */
+  /**
+   * The budget for unanswered `serverSideEmitWithAck` events. It is separate, so that a slow listener cannot use up
+   * the budget of all other messages.
+   */
   readonly listenerBudget: ByteBudget = new ByteBudget(UNANSWERED_BYTES_MAX);
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<number, LocalNamespace<Message>>>();
@@ -182,8 +185,8 @@ export class LocalServers<Message> {
   }
 
   /**
-   * Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. Until then, the
-   * message counts towards `budget`.
+   * Like `tell()`, but resolves with the answers. Leaves out servers that do not answer in time. The message
+   * counts towards `budget` until all nodes have answered or timed out.
    */
   ask<Answer>(
     sender: number,

@@ -621,7 +621,7 @@ describe("events for other servers", () => {
     expect(errors).toEqual(["no luck"]);
   });
 
-  test("an error that a listener throws after it has acknowledged is logged, and the answer counts", async () => {
+  test("if a listener acknowledges and then throws, the caller gets the answer and the error is logged", async () => {
     const errors: unknown[] = [];
     const logger: Logger = { ...silentLogger, error: (_, fields) => void errors.push(fields?.["reason"]) };
     await using servers = new TestServers();
