@@ -1,4 +1,4 @@
-import { type Bytes, utf8 } from "../lib/bytes.ts";
+import { type Bytes, sharedUtf8 } from "../lib/bytes.ts";
 import type { StandardWebSocket } from "../lib/standard_socket.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 
@@ -42,7 +42,7 @@ export class ForeignSocket implements StandardWebSocket {
     const isWsPackage = "on" in webSocket && "terminate" in webSocket;
     // The ws package adds a string's `length` to `bufferedAmount`, which undercounts non-ASCII text.
     if (isWsPackage && typeof data === "string" && utf8Length(data) > data.length) {
-      webSocket.send(utf8(data), UNCOMPRESSED_TEXT);
+      webSocket.send(sharedUtf8(data), UNCOMPRESSED_TEXT);
     } else webSocket.send(data, UNCOMPRESSED);
   }
 

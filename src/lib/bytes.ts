@@ -8,6 +8,16 @@ export function utf8(text: string): Bytes {
   return encoder.encode(text);
 }
 
+/** The text that was encoded last in this turn of the event loop. */
+let latest: { readonly text: string; readonly bytes: Bytes } | undefined;
+
+/** Encodes a text once for all sockets that get it in a row. Do not modify the result. */
+export function sharedUtf8(text: string): Bytes {
+  if (latest === undefined) queueMicrotask(() => void (latest = undefined));
+  if (latest?.text !== text) latest = { text, bytes: utf8(text) };
+  return latest.bytes;
+}
+
 /** Decodes UTF-8. Throws a TypeError when `bytes` are not valid UTF-8. */
 export function fromUtf8(bytes: Uint8Array): string {
   return strictDecoder.decode(bytes);

@@ -1,5 +1,5 @@
 import type { WebSocket } from "ws";
-import { type Bytes, compactBytes, utf8 } from "../../lib/bytes.ts";
+import { type Bytes, compactBytes, sharedUtf8 } from "../../lib/bytes.ts";
 import { Deque } from "../../lib/deque.ts";
 import { utf8Length } from "../../lib/utf8_length.ts";
 
@@ -9,16 +9,6 @@ import { utf8Length } from "../../lib/utf8_length.ts";
  * message before `bufferedBytes` drops or a ping gets through.
  */
 export const FRAGMENT_BYTES = 262_144;
-
-/** The text that was encoded last in this turn of the event loop. */
-let latest: { readonly text: string; readonly bytes: Bytes } | undefined;
-
-/** Encodes a text once for all sockets that get it in a row. Do not modify the result. */
-function sharedUtf8(text: string): Bytes {
-  if (latest === undefined) queueMicrotask(() => void (latest = undefined));
-  if (latest?.text !== text) latest = { text, bytes: utf8(text) };
-  return latest.bytes;
-}
 
 /** A long message, and the short messages that wait behind it. */
 interface LongMessage {
