@@ -220,6 +220,23 @@ test("if `authorize` fails after a `join` listener was added, the client retries
   expect(events).toEqual(["subscribed"]);
 });
 
+test("a late reply causes no `subscribed` event if the node has refused a newer subscribe request", async () => {
+  const { clock, node, client, room } = await disconnected();
+  let events = 0;
+  room.on("subscribed", () => void events++);
+  await clock.runUntil(() => subscriptions(node.sockets[1]).length === 1);
+  const socket = node.sockets[1];
+  room.on("join", () => {});
+  socket?.say(encodeReply(3, new FlotillaError("handler-failed", "the node is overloaded")));
+  socket?.say(encodeReply(2, ""));
+  await clock.runUntil(() => subscriptions(socket).length === 3);
+  const eventsBeforeRetry = events;
+  await accept(() => socket, 3);
+  await clock.advance(1);
+  client.close();
+  expect([eventsBeforeRetry, events]).toEqual([0, 1]);
+});
+
 test("a client unsubscribes if one of two concurrent subscribe requests for a channel fails", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
