@@ -90,6 +90,8 @@ export class Channel implements ClientChannel {
   #inFlight = 0;
   /** The sequence number of the latest subscribe request. */
   #lastNumber = 0;
+  /** The highest sequence number of a subscribe request that has failed. */
+  #lastFailed = 0;
   /** The timer that retries the subscription after a server failure. */
   #pause: Timer | undefined;
   /**
@@ -192,7 +194,8 @@ export class Channel implements ClientChannel {
     try {
       // Waits as long as the connection lasts. The node always replies, but may be throttling this client.
       await this.#ask(TOPIC.subscribe, request, { timeoutMs: TIMER_MS_MAX }, true);
-      if (this.#wanted !== wanted) return;
+      // When a newer request fails, the node also ends the subscription of this request.
+      if (this.#wanted !== wanted || number < this.#lastFailed) return;
       wanted.resolve();
       wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);
       if (!isNew) return;
@@ -200,6 +203,7 @@ export class Channel implements ClientChannel {
       this.#events.emit("subscribed", { recovered: false });
     } catch (thrown) {
       const error = thrown as FlotillaError;
+      this.#lastFailed = Math.max(this.#lastFailed, number);
       // Waits for a later turn. Otherwise, a `removed` listener that subscribes again would freeze the client.
       if (LOCAL_ERRORS.has(error.code)) await sleep(this.#settings.clock, 1);
       // `node-lost` means that the connection has ended. The client resubscribes when it reconnects.
