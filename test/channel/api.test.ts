@@ -1,6 +1,7 @@
 /** Channels and users over the HTTP API. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { silentLogger } from "../../mod.ts";
+import { flotillaRoutes, listen, silentLogger } from "../../mod.ts";
+import { Hono } from "../../src/lib/hono.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
@@ -80,4 +81,20 @@ describe("the HTTP API", () => {
     expect(await ask("GET channels/x", undefined, "sender")).toMatchObject({ status: 403 });
     expect(await ask("POST channels/x", "x", "reader")).toMatchObject({ status: 403 });
   });
+});
+
+test("the HTTP API ignores the parameters of the path at which an application has mounted it", async () => {
+  const app = new Hono().route("/teams/:id/:name", flotillaRoutes(node.cluster, { apiToken: "all" }));
+  const listener = await listen({ port: 0, fetch: app.fetch });
+  const sink = new FakeSink(systemClock);
+  node.cluster.registerConnection("cat", { userId: "cat" }, sink);
+  await node.cluster.channel("cats").add("cat");
+  const paths = ["channels/cats", "users/cat", "messages/cat"];
+  const headers = { authorization: "Bearer all", "content-type": "text/plain" };
+  for (const path of paths) {
+    const url = `${listener.url}/teams/7/red/api/${path}`;
+    await (await fetch(url, { method: "POST", headers, body: path })).text();
+  }
+  await listener.close();
+  expect(sink.received).toEqual(paths);
 });
