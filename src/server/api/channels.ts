@@ -44,7 +44,7 @@ export async function listChannels(c: HttpContext, cluster: ServedCluster): Prom
  * the body is empty, an existing member keeps its `info`.
  */
 export async function putMember(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const connectionId = requireConnectionId(c.req.param("id"));
+  const connectionId = requireConnectionId(c.req.param("flotillaId"));
   const body = await readBody(c.req.raw, INFO_BODY_BYTES_MAX, cluster.serving.clock);
   if (body instanceof Response) return body;
   const options = body.byteLength === 0 ? {} : { info: parseJson(body, "info") };
@@ -54,7 +54,7 @@ export async function putMember(c: HttpContext, cluster: ServedCluster): Promise
 
 /** `DELETE /api/channels/:name/members/:id`: ends the subscription of a connection. */
 export async function deleteMember(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const connectionId = requireConnectionId(c.req.param("id"));
+  const connectionId = requireConnectionId(c.req.param("flotillaId"));
   const removed = await cluster.channel(nameOf(c)).remove(connectionId);
   if (removed) return Response.json({ subscribed: false });
   return errorResponse(404, "not-found", "the connection is not subscribed to the channel");
@@ -62,13 +62,13 @@ export async function deleteMember(c: HttpContext, cluster: ServedCluster): Prom
 
 /** `POST /api/users/:id`: sends the body as one message to all connections of a user. */
 export async function postToUser(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const user = cluster.user(c.req.param("id") ?? "");
+  const user = cluster.user(c.req.param("flotillaId") ?? "");
   const data = await messageOf(c, cluster);
   return data instanceof Response ? data : Response.json(await user.publish(data));
 }
 
 function nameOf(c: HttpContext): string {
-  const name = c.req.param("name");
+  const name = c.req.param("flotillaName");
   if (name !== undefined) return name;
   throw new FlotillaError("malformed", "the path contains no channel name");
 }

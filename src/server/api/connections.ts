@@ -15,7 +15,7 @@ type ConnectionsCluster = Pick<Cluster, "getConnection" | "listConnections" | "c
 
 /** `GET /api/connections/:id`: asks the connection's owner for its details. Tags are not shown. */
 export async function getConnection(c: HttpContext, cluster: ConnectionsCluster): Promise<Response> {
-  const connectionId = requireConnectionId(c.req.param("id"));
+  const connectionId = requireConnectionId(c.req.param("flotillaId"));
   const found = await cluster.getConnection(connectionId);
   if (found === undefined) return notFound(connectionId);
   return Response.json(shownDetails(found));
@@ -57,7 +57,7 @@ function tagOf(text: string): [string, string] {
 
 /** `DELETE /api/connections/:id?code=&reason=`: closes a connection on any node. */
 export async function deleteConnection(c: HttpContext, cluster: ConnectionsCluster): Promise<Response> {
-  const connectionId = requireConnectionId(c.req.param("id"));
+  const connectionId = requireConnectionId(c.req.param("flotillaId"));
   const code = wholeNumber("code", c.req.query("code") ?? String(CLOSE.normal), 1000, 4999);
   if (sendableCode(code) !== code) {
     throw new FlotillaError("malformed", `the close code ${code} cannot be sent (RFC 6455, 7.4)`);

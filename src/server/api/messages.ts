@@ -17,7 +17,7 @@ type MessagesCluster = Pick<ServedCluster, "broadcast" | "deliver" | "getConnect
 
 /** `POST /api/messages/:id`: sends the body as one message. The status depends on the outcome. */
 export async function postMessage(c: HttpContext, cluster: MessagesCluster): Promise<Response> {
-  const connectionId = requireConnectionId(c.req.param("id"));
+  const connectionId = requireConnectionId(c.req.param("flotillaId"));
   const data = await messageOf(c, cluster);
   if (data instanceof Response) return data;
   const outcomes = await cluster.deliver([connectionId], data);

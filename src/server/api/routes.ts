@@ -34,25 +34,27 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
     checkPath(c);
     await next();
   });
+  // The names of the parameters have a prefix, because an application may mount these routes at a path such as
+  // `/teams/:id`. If two parameters had the same name, Hono could return the value of the wrong one.
   app.get("/cluster", (c) => c.json(cluster.view()));
   app.get("/stats", (c) => c.json(cluster.stats()));
   app.get("/connections", (c) => listConnections(c, cluster));
-  app.get("/connections/:id", (c) => getConnection(c, cluster));
-  app.delete("/connections/:id", (c) => deleteConnection(c, cluster));
+  app.get("/connections/:flotillaId", (c) => getConnection(c, cluster));
+  app.delete("/connections/:flotillaId", (c) => deleteConnection(c, cluster));
   app.post("/messages", (c) => postMessages(c, cluster));
-  app.post("/messages/:id", (c) => postMessage(c, cluster));
+  app.post("/messages/:flotillaId", (c) => postMessage(c, cluster));
   app.post("/broadcast", (c) => postBroadcast(c, cluster));
   app.get("/channels", (c) => listChannels(c, cluster));
-  app.get("/channels/:name", (c) => getChannel(c, cluster));
-  app.post("/channels/:name", (c) => publishInChannel(c, cluster));
-  app.put("/channels/:name/members/:id", (c) => putMember(c, cluster));
-  app.delete("/channels/:name/members/:id", (c) => deleteMember(c, cluster));
-  app.post("/users/:id", (c) => postToUser(c, cluster));
+  app.get("/channels/:flotillaName", (c) => getChannel(c, cluster));
+  app.post("/channels/:flotillaName", (c) => publishInChannel(c, cluster));
+  app.put("/channels/:flotillaName/members/:flotillaId", (c) => putMember(c, cluster));
+  app.delete("/channels/:flotillaName/members/:flotillaId", (c) => deleteMember(c, cluster));
+  app.post("/users/:flotillaId", (c) => postToUser(c, cluster));
   app.put("/streams", (c) => putStreams(c, cluster));
-  app.put("/streams/:id", (c) => putStream(c, cluster));
-  app.get("/state/:key", (c) => getState(c, cluster));
-  app.put("/state/:key", (c) => putState(c, cluster));
-  app.delete("/state/:key", (c) => deleteState(c, cluster));
+  app.put("/streams/:flotillaId", (c) => putStream(c, cluster));
+  app.get("/state/:flotillaKey", (c) => getState(c, cluster));
+  app.put("/state/:flotillaKey", (c) => putState(c, cluster));
+  app.delete("/state/:flotillaKey", (c) => deleteState(c, cluster));
   app.post("/drain", (c) => leave(c, cluster, "draining", (how) => cluster.drain(how)));
   app.delete("/drain", () => {
     cluster.undrain();

@@ -59,7 +59,7 @@ export async function deleteState(c: HttpContext, cluster: StateCluster): Promis
 }
 
 function keyOf(c: HttpContext): string {
-  const key = c.req.param("key") ?? "";
+  const key = c.req.param("flotillaKey") ?? "";
   if (key !== "") return key;
   throw new FlotillaError("malformed", "the key must not be empty");
 }

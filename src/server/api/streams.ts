@@ -29,7 +29,7 @@ type StreamsCluster = Pick<ServedCluster, "deliverStream" | "deliverStreams" | "
  * HTTP status.
  */
 export async function putStream(c: HttpContext, cluster: StreamsCluster): Promise<Response> {
-  const connectionId = requireConnectionId(c.req.param("id"));
+  const connectionId = requireConnectionId(c.req.param("flotillaId"));
   const result = await cluster.deliverStream(connectionId, bodyOf(c), optionsOf(c));
   return Response.json(toJson(result), { status: STATUS_OF_OUTCOME[result.outcome] });
 }
