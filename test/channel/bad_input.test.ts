@@ -792,6 +792,22 @@ describe("a node on which 20,000 channel requests wait", () => {
     await sim.stop();
   });
 
+  test("a small node limits the total number of requests that wait for a hanging authorize", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { clientBytesMax: 130_000_000 });
+    let waiting = 0;
+    const authorize = (): Promise<boolean> => new Promise(() => waiting++);
+    for (const id of names(1_500)) {
+      const client = clientOf(node, id, authorize);
+      for (const name of names(16)) void codeOf(client.answer(request(TOPIC.members, name)));
+    }
+    const published = clientOf(node, "ann").answer(request(TOPIC.publish, PAYLOADS.publish("lobby")));
+    expect(await sim.settle(codeOf(published))).toBe("resolved");
+    // Beyond 20,000 requests, the node takes one from each of the remaining 250 clients.
+    expect(waiting).toBe(20_250);
+    await sim.stop();
+  });
+
   /** Lets 600 clients subscribe to `channels` while a peer is silent. Returns the number of refusals. */
   async function refusalsAfterCrash(nodeSubscriptionsMax: number, channels: string[]): Promise<number> {
     const sim = new SimCluster(3);
