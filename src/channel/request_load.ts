@@ -4,13 +4,14 @@ import type { ChannelsOptions } from "./contract.ts";
 const REQUEST_BYTES = 6_500;
 /** Each 2 KiB of payload add 1 to a request's weight. The node keeps up to three copies of the payload. */
 const COUNTED_LENGTH = 2_048;
-/** The node is overloaded while this many requests wait. They take up to 130 MB. */
-const OVERLOAD_REQUESTS = 20_000;
+/** The bounds of `RequestLoad.#overloadRequests`, which depends on the node's memory. */
+const OVERLOAD_REQUESTS_MIN = 5_000;
+const OVERLOAD_REQUESTS_MAX = 20_000;
 /**
  * When the overload begins, each client may have this many requests waiting, plus `connectionChannelsMax`.
  */
 const SHARE_REQUESTS = 1_000;
-/** A client may always have this many requests waiting. */
+/** A client may have this many requests waiting, unless the node has reached `RequestLoad.#requestsMax`. */
 const SHARE_MIN = 16;
 /** How many times a client's share has halved when the excess requests have used up `spareBytes`. */
 const HALVINGS = 8;
@@ -26,6 +27,10 @@ export function weightOf(length: number): number {
  * load grows, because an attacker can open many connections.
  */
 export class RequestLoad {
+  /** The node is overloaded while this many requests wait. */
+  readonly #overloadRequests: number;
+  /** While this many requests wait, each client may have only one. Granted subscriptions do not count here. */
+  readonly #requestsMax: number;
   readonly #firstShare: number;
   /** The share halves each time the load grows by this many requests. */
   readonly #halvingRequests: number;
@@ -35,17 +40,21 @@ export class RequestLoad {
   /** How many granted subscriptions wait for the confirmation of peers. */
   #unconfirmed = 0;
 
-  /** `spareBytes` is the approximate memory budget for the requests that exceed `OVERLOAD_REQUESTS`. */
+  /** `spareBytes` is the approximate memory budget for the requests that exceed `#overloadRequests`. */
   constructor({ connectionChannelsMax, nodeSubscriptionsMax }: ChannelsOptions, spareBytes: number) {
     const spareRequests = spareBytes / REQUEST_BYTES;
-    this.#exemptMax = Math.min(Math.max(nodeSubscriptionsMax - OVERLOAD_REQUESTS, 0), spareRequests);
+    const affordable = Math.max(spareRequests, OVERLOAD_REQUESTS_MIN);
+    this.#overloadRequests = Math.min(affordable, OVERLOAD_REQUESTS_MAX);
+    this.#requestsMax = this.#overloadRequests + affordable;
+    const raisedLimit = Math.min(nodeSubscriptionsMax, OVERLOAD_REQUESTS_MAX + spareRequests);
+    this.#exemptMax = Math.max(raisedLimit - this.#overloadRequests, 0);
     this.#firstShare = SHARE_REQUESTS + connectionChannelsMax;
     this.#halvingRequests = spareRequests / HALVINGS;
   }
 
   /** Counts a new request of a client whose waiting requests weigh `openWeight`. Returns false to refuse it. */
   take(weight: number, openWeight: number): boolean {
-    const excess = this.#count - Math.min(this.#unconfirmed, this.#exemptMax) - OVERLOAD_REQUESTS;
+    const excess = this.#count - Math.min(this.#unconfirmed, this.#exemptMax) - this.#overloadRequests;
     if (excess >= 0 && openWeight + weight > this.#shareAt(excess)) return false;
     this.#count += weight;
     return true;
@@ -68,6 +77,7 @@ export class RequestLoad {
   }
 
   #shareAt(excess: number): number {
+    if (this.#count - this.#unconfirmed >= this.#requestsMax) return 1;
     return Math.max(this.#firstShare / 2 ** (excess / this.#halvingRequests), SHARE_MIN);
   }
 }

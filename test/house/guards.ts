@@ -569,6 +569,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "the more clients flood a node, the fewer requests it takes from each, down to 16",
   },
   {
+    harm: "thousands of connections with a few requests each fill a small node while authorize hangs",
+    file: "src/channel/request_load.ts",
+    guard: ">= this.#requestsMax",
+    instead: "=== -this.#requestsMax",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a small node limits the total number of requests that wait for a hanging authorize",
+  },
+  {
     harm: "one client keeps a node on Deno from reading its sockets with requests for member lists",
     file: "src/server/client_channels.ts",
     guard: "await turns.spend(1);",
