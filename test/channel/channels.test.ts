@@ -105,6 +105,23 @@ describe("channels", () => {
     await sim.stop();
   });
 
+  test("a peer learns of a new user even while members change faster than the link can carry", async () => {
+    const sim = new SimCluster(1);
+    const [a, b] = [await sim.node("a", ROOMS), await sim.node("b", ROOMS)];
+    await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
+    sim.hub.setFaults({ latencyMs: 40 });
+    a.connect("eve");
+    for (let index = 0; index < 6_000; index++) {
+      void a.cluster.channel("room:1").add("eve", { info: `${index}`.padEnd(1_000) });
+    }
+    await sim.clock.advance(100);
+    a.connect("tab", undefined, { userId: "ann" });
+    await sim.clock.advance(500);
+    expect(await sim.settle(b.cluster.user("ann").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
+    expect(b.cluster.getConnectionNodeId("tab")).toBe("a");
+    await sim.stop();
+  });
+
   test("publish() on a starting node reports `unknown` if a peer is lost before the node has joined", async () => {
     await using it = await world();
     const { sim, a } = it;
