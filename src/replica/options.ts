@@ -10,7 +10,12 @@ export const SNAPSHOT_PENDING_BYTES_MAX = 262_144;
  * Changes pause while this many bytes are queued on that lane. All tables share the lane, so with the same limit as
  * for snapshots, a long snapshot of one table would hold back the changes of the others.
  */
-export const LANE_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 2 * FRAME_BYTES_MAX;
+export const LANE_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 4 * FRAME_BYTES_MAX;
+/**
+ * The table that last filled the lane pauses its changes at this lower limit. Otherwise, a table with a long backlog
+ * could always refill the lane first, and starve the other tables.
+ */
+export const REFILL_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 2 * FRAME_BYTES_MAX;
 /**
  * The delay before sending the remaining changes to a peer whose lane was congested, in ms. Together with
  * `SNAPSHOT_PENDING_BYTES_MAX`, it limits a snapshot to about 50 MB a second.

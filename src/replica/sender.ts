@@ -1,9 +1,17 @@
 import type { Bytes } from "../lib/bytes.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
-import { FRAME_BYTES_MAX, LANE_PENDING_BYTES_MAX, SNAPSHOT_PENDING_BYTES_MAX } from "./options.ts";
+import {
+  FRAME_BYTES_MAX,
+  LANE_PENDING_BYTES_MAX,
+  REFILL_PENDING_BYTES_MAX,
+  SNAPSHOT_PENDING_BYTES_MAX,
+} from "./options.ts";
 import type { ReplicationStats } from "./stats.ts";
 import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
+
+/** For each session, the port of the table whose changes last filled the control lane. */
+const filledBy = new WeakMap<Session, number>();
 
 /**
  * Sends this node's own claims to one peer, during one session: first a snapshot in pieces, then the frames
@@ -54,7 +62,10 @@ export class ClaimSender {
    */
   pump(): boolean {
     const { log } = this.#claims;
-    while (this.#session.pendingBytes(CONTROL) < LANE_PENDING_BYTES_MAX) {
+    const earlierNumber = this.#number;
+    const isRefill = filledBy.get(this.#session) === this.#port;
+    const pendingBytesMax = isRefill ? REFILL_PENDING_BYTES_MAX : LANE_PENDING_BYTES_MAX;
+    while (this.#session.pendingBytes(CONTROL) < pendingBytesMax) {
       if (this.#number < log.number && !this.#snapshotWanted) {
         const frame = log.after(this.#number);
         if (frame === undefined) this.#snapshotWanted = true;
@@ -69,6 +80,7 @@ export class ClaimSender {
         return true;
       }
     }
+    if (this.#number > earlierNumber) filledBy.set(this.#session, this.#port);
     return this.#number === log.number && !this.#snapshotWanted && this.#snapshot === undefined;
   }
 
