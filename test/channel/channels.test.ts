@@ -105,20 +105,41 @@ describe("channels", () => {
     await sim.stop();
   });
 
+  /** Makes `count` changes of 1 KB each to the table of members. */
+  function changeInfo({ cluster }: SimClusterNode, connectionId: string, count: number): void {
+    for (let index = 0; index < count; index++) {
+      void cluster.channel("room:1").add(connectionId, { info: `${index}`.padEnd(1_000) });
+    }
+  }
+
   test("a peer learns of a new user even while members change faster than the link can carry", async () => {
     const sim = new SimCluster(1);
     const [a, b] = [await sim.node("a", ROOMS), await sim.node("b", ROOMS)];
     await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
     sim.hub.setFaults({ latencyMs: 40 });
     a.connect("eve");
-    for (let index = 0; index < 6_000; index++) {
-      void a.cluster.channel("room:1").add("eve", { info: `${index}`.padEnd(1_000) });
-    }
+    changeInfo(a, "eve", 6_000);
     await sim.clock.advance(100);
     a.connect("tab", undefined, { userId: "ann" });
     await sim.clock.advance(500);
     expect(await sim.settle(b.cluster.user("ann").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
     expect(b.cluster.getConnectionNodeId("tab")).toBe("a");
+    await sim.stop();
+  });
+
+  test("add() does not wait until a peer has received the later changes of other members", async () => {
+    const sim = new SimCluster(1);
+    const [a, b] = [await sim.node("a", ROOMS), await sim.node("b", ROOMS)];
+    await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
+    sim.hub.setFaults({ latencyMs: 40 });
+    a.connect("ann");
+    a.connect("eve");
+    changeInfo(a, "eve", 500);
+    const added = a.cluster.channel("room:2").add("ann");
+    await sim.clock.advance(1);
+    changeInfo(a, "eve", 5_000);
+    expect(await sim.settle(codeOf(added), 500)).toBe("resolved");
+    expect(await b.cluster.channel("room:2").members()).toMatchObject([{ connectionId: "ann" }]);
     await sim.stop();
   });
 
