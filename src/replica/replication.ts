@@ -213,7 +213,8 @@ export class Replication {
     let sentToAll = Infinity;
     for (const { sender } of this.#peers.values()) {
       if (!sender.pump()) behind = true;
-      else sender.confirm(toConfirm);
+      // Also asks a peer that is behind, because steady changes could keep it behind for a long time.
+      sender.confirm(Math.min(toConfirm, sender.number));
       sentToAll = Math.min(sentToAll, sender.number);
     }
     log.forget(sentToAll);

@@ -91,7 +91,7 @@ export class ClaimSender {
 
   /**
    * Asks the peer to reply once it has applied the changes up to `number`. Never asks twice for the same
-   * changes. Call this only if `pump()` has just returned true.
+   * changes. These changes must have been sent already.
    */
   confirm(number: number): void {
     if (number <= this.#toConfirm) return;
