@@ -62,7 +62,7 @@ export class ClaimSender {
    */
   pump(): boolean {
     const { log } = this.#claims;
-    const earlierNumber = this.#number;
+    let hasSentChanges = false;
     const isRefill = filledBy.get(this.#session) === this.#port;
     const pendingBytesMax = isRefill ? REFILL_PENDING_BYTES_MAX : LANE_PENDING_BYTES_MAX;
     while (this.#session.pendingBytes(CONTROL) < pendingBytesMax) {
@@ -71,6 +71,7 @@ export class ClaimSender {
         if (frame === undefined) this.#snapshotWanted = true;
         else if (this.#send(frame.bytes)) this.#number = frame.last;
         else return true;
+        hasSentChanges ||= frame !== undefined;
       } else if (this.#snapshotWanted) {
         if (!this.#begin()) return true;
       } else if (this.#snapshot !== undefined) {
@@ -80,7 +81,7 @@ export class ClaimSender {
         return true;
       }
     }
-    if (this.#number > earlierNumber) filledBy.set(this.#session, this.#port);
+    if (hasSentChanges) filledBy.set(this.#session, this.#port);
     return this.#number === log.number && !this.#snapshotWanted && this.#snapshot === undefined;
   }
 

@@ -713,6 +713,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "add() in a channel without presence does not wait until a new node has received all members",
   },
   {
+    harm: "clients that keep joining and leaving hide new users and routes from the other nodes",
+    file: "src/replica/sender.ts",
+    guard: "isRefill ? REFILL_PENDING_BYTES_MAX : ",
+    instead: "",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a peer learns of a new user even while members change faster than the link can carry",
+  },
+  {
     harm: "clients block a node with many presence subscriptions that wait for the same channel",
     file: "src/channel/channels.ts",
     guard: "Math.max(cost(), WATCH_COST_MIN)",
