@@ -133,3 +133,19 @@ test("a restarted node does not publish a message again if the client's retry is
   await sim.stop();
   expect(heard).toEqual(["hi"]);
 });
+
+test("requests to subscribe and unsubscribe take no memory in the cache of replies", async () => {
+  const sim = new SimCluster(1);
+  const { cluster } = await sim.node("a");
+  const client = openClient(cluster, "ann", { isSdk: true });
+  // All requests have the same number, so a cached reply would keep the node from handling the next one.
+  const subscribe = { topic: TOPIC.subscribe, data: '{"channel":"news"}' };
+  const counts: number[] = [];
+  for (const request of [subscribe, { topic: TOPIC.unsubscribe, data: "news" }, subscribe]) {
+    client.message(encodeRequest({ number: 1, ageMs: 0, sender: new Uint8Array(12), ...request }));
+    await sim.clock.advance(1);
+    counts.push((await sim.settle(cluster.channel("news").members())).length);
+  }
+  await sim.stop();
+  expect(counts).toEqual([1, 0, 1]);
+});
