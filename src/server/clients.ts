@@ -420,7 +420,8 @@ class Client implements ConnectionSink {
   #request(request: RequestFrame): Promise<void> {
     const isMemberList = request.topic === TOPIC.members;
     // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
-    const frame = isMemberList
+    // Neither are the replies to `subscribe` and `unsubscribe`, because the SDK never repeats these requests.
+    const frame = isMemberList || request.topic === TOPIC.subscribe || request.topic === TOPIC.unsubscribe
       ? this.#answer(request).then((data) => encodeReply(request.number, data))
       : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
