@@ -102,6 +102,8 @@ export interface Channel {
    * A connection has only one subscription per channel, so the client can undo `add()` with `unsubscribe()`.
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
    * identity. If `authorize` then refuses the client, the connection leaves the channel despite `add()`.
+   * An `info` from `authorize` or the identity replaces the `info` of `add()` when the client first subscribes, and
+   * when it renews its credentials.
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
