@@ -353,7 +353,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       try {
         // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
         const shared = { ...handshake, auth, sessionStore: undefined };
-        return [encodeValue({ id, handshake: shared, rooms: [...rooms], data })];
+        return [encodeValue({ id, handshake: shared, rooms: [...rooms].map(encodableName), data })];
       } catch (thrown) {
         this.#cluster.serving.logger.warn("cannot encode a Socket.IO socket for other servers", {
           socket: id,
@@ -420,13 +420,16 @@ function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
 }
 
 /**
- * Replaces each name that is an object with an empty object. Socket.IO compares such names by identity, so they match
- * no room of another server. A client could otherwise make `emit()` throw with a name that is too deeply nested.
+ * Replaces a room name that is an object with an empty object. Socket.IO compares such names by identity, so they
+ * match no room of another server. With a name that is too deeply nested, a client could otherwise make `emit()`
+ * throw, or hide from `fetchSockets()`.
  */
+function encodableName(name: string): string {
+  return typeof name === "object" && name !== null ? {} as string : name;
+}
+
 function wrapRooms(names: Iterable<string>): Rooms {
-  return [...names].map((name) => ({
-    name: typeof name === "object" && name !== null ? {} as string : name,
-  }));
+  return [...names].map((name) => ({ name: encodableName(name) }));
 }
 
 function unwrapRooms(rooms: Rooms): string[] {

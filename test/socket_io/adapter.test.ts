@@ -360,6 +360,18 @@ describe("sockets of other servers", () => {
     expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
   });
 
+  test("a client cannot hide from fetchSockets() by joining a room whose name is too deeply nested", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, { client, socket }] = servers.all;
+    socket.handshake.auth = { token: "secret" };
+    const named = new Promise<string>((resolve) => socket.on("join", resolve));
+    client.io.engine.write(`2["join",["lobby",${"[".repeat(100_000)}${"]".repeat(100_000)}]]`);
+    await socket.join(await named);
+    const found = await a.io.in("lobby").fetchSockets();
+    expect(found.map(({ id, rooms, handshake }) => [id, rooms.has("lobby"), handshake.auth]))
+      .toEqual([[socket.id, true, { token: "secret" }]]);
+  });
+
   /**
    * Lets a server with two sockets receive ten calls of `fetchSockets()` at once. Encoding a socket takes 100 ms, as
    * it can if the client has sent a long `auth`. Counts the encoded sockets.
