@@ -87,9 +87,11 @@ attach(cluster, server, {
   // With the defaults, one long message or a flood of messages could freeze all pages in a room.
   limits: { messageBytes: 4_096, bytesPerSecond: 16_384 },
 
-  async authenticate({ headers }) {
+  async authenticate({ headers, url }) {
     const userId = await userOf(headers.get("cookie"));
-    return userId === null ? null : { userId };
+    // All tabs share the cookie. If another tab has replaced it, this page still shows the old name.
+    const shownName = new URL(url).searchParams.get("me") ?? userId;
+    return userId === null || userId !== shownName ? null : { userId };
   },
 
   // Users may read, write and list the members in any `room:` channel. All other channels are denied.

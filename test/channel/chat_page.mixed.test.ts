@@ -225,6 +225,26 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
+  test("a page does not write under a name that another tab of its browser has signed in with", async () => {
+    await using ida = await signIn("ida", urls[1]);
+    // All tabs share the cookie, so this request has the same effect as the sign-in form of another tab.
+    await ida.page.evaluate(`fetch("/sign-in/joe", { method: "POST" }).then(() => {
+      const { send } = WebSocket.prototype;
+      const input = document.querySelector("#write input");
+      WebSocket.prototype.send = function () {
+        WebSocket.prototype.send = send;
+        this.addEventListener("close", () => { input.value = "I am ida"; input.form.requestSubmit(); });
+        this.close(4000);
+      };
+      input.oninput();
+    })`);
+    await shows(ann, "joe has joined");
+    await write(ida, "who am I?");
+    await shows(ann, "who am I?");
+    expect(await ann.page.getByText("I am ida").count()).toBe(0);
+    expect(await ida.page.locator("footer").textContent()).toContain("joe at");
+  }, PATIENCE_MS);
+
   test("a page keeps only the last 500 lines of a burst of messages", async () => {
     const hal = await signIn("hal", urls[1]);
     await choose(hal, "kitchen");
