@@ -3,6 +3,7 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } fro
 import { tmpdir } from "node:os";
 import process from "node:process";
 import { runChild, startChild } from "../support/child.ts";
+import { freePort } from "../support/free_port.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
 import { scale } from "../support/scale.ts";
 import { until } from "../support/until.ts";
@@ -45,6 +46,16 @@ describe("npm start", () => {
     await runChild("npm", ["install", "--package-lock-only", "--offline"], options);
     await runChild(process.execPath, ["scripts/start.mjs"], options);
     expect(existsSync(`${cwd}/node_modules/tool`)).toBe(true);
+  }, LIMIT_MS);
+
+  test("npm start needs no registry once npm has installed the packages", async () => {
+    const cache = mkdtempSync(`${tmpdir()}/flotilla-start-`);
+    using _folder = { [Symbol.dispose]: () => rmSync(cache, { recursive: true }) };
+    const env = { DENO_DIR: cache, NPM_CONFIG_REGISTRY: `http://127.0.0.1:${await freePort()}` };
+    await using demo = startChild(...commandFor("node", `${ROOT}/examples/start.ts`, []), { env });
+    await demo.waitFor(/one cluster after/);
+    demo.signal("SIGTERM");
+    expect((await demo.ended()).code).toBe(0);
   }, LIMIT_MS);
 
   test.each(["SIGINT", "SIGHUP"])(
