@@ -276,7 +276,9 @@ export class Demo {
   async startNode(name: Runtime): Promise<void> {
     // Choose the ports of all nodes before the first one starts. Each node gets a list of all nodes, so that
     // they agree on which nodes form the cluster.
-    for (const each of RUNTIMES) if (!this.#ports.has(each)) this.#ports.set(each, await freePort());
+    for (const each of RUNTIMES) {
+      if (!this.#ports.has(each)) this.#ports.set(each, await freePort([...this.#ports.values()]));
+    }
     this.nodes.push(await this.#start(name));
   }
 
@@ -355,11 +357,12 @@ export class Demo {
   }
 }
 
-async function freePort(): Promise<number> {
+/** Returns a free port that is not in `taken`. The kernel may offer a port again while no node listens on it. */
+export async function freePort(taken: readonly number[]): Promise<number> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();
   await new Promise((resolve) => server.close(resolve));
   if (address === null || typeof address === "string") throw new Error("no free port");
-  return address.port;
+  return taken.includes(address.port) ? await freePort(taken) : address.port;
 }

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import process from "node:process";
+import { freePort as demoPort } from "../../examples/start_nodes.ts";
 import { runChild, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
@@ -57,6 +58,12 @@ describe("npm start", () => {
     demo.signal("SIGTERM");
     expect((await demo.ended()).code).toBe(0);
   }, LIMIT_MS);
+
+  test("npm start never chooses the same port for two nodes", async () => {
+    const ports: number[] = [];
+    while (ports.length < 500) ports.push(await demoPort(ports));
+    expect(new Set(ports).size).toBe(ports.length);
+  });
 
   test.each(["SIGINT", "SIGHUP"])(
     "npm start stops its nodes and reports no failure if it gets %s",
