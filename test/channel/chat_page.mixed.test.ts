@@ -1,6 +1,7 @@
 /** `examples/chat.ts` in real browsers, with a server on each runtime. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { Page } from "playwright-core";
+import { WebSocket } from "ws";
 import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { freePort } from "../support/free_port.ts";
@@ -115,6 +116,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   test("users see who leaves their room, and get no messages from other rooms", async () => {
     await choose(carl, "kitchen");
     await shows(ann, "carl has left");
+    await ann.page.getByRole("button", { name: "carl" }).waitFor({ state: "detached" });
     expect(await ann.page.locator("#people button").allTextContents()).toEqual(["everybody", "bob"]);
     await write(carl, "is there any tea?");
     await shows(carl, "is there any tea?");
@@ -169,6 +171,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
       await choose(ann, "bob");
       await write(ann, "where are you?");
       await shows(bob, "where are you?");
+      await bob.page.evaluate("new Promise(requestAnimationFrame)");
       const people = await bob.page.locator("#people button").allTextContents();
       await bob.page.evaluate("release()");
       await choose(ann, "everybody");
@@ -262,6 +265,29 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await hal.page.context().close();
   }, PATIENCE_MS);
 
+  test("a page redraws its member list at most once per frame when many users join at once", async () => {
+    await using kim = await signIn("kim", urls[1]);
+    await choose(kim, "garden");
+    await write(kim, "nobody here");
+    await shows(kim, "nobody here");
+    const cookies = await Promise.all(Array.from({ length: 100 }, async (_, index) => {
+      const { headers } = await fetch(`${urls[1]}/sign-in/guest${index}`, { method: "POST" });
+      return headers.get("set-cookie") ?? "";
+    }));
+    // Each redraw also replaces the text of the footer.
+    await kim.page.evaluate(`{
+      globalThis.draws = [0];
+      const nextFrame = () => { draws.unshift(0); requestAnimationFrame(nextFrame); };
+      nextFrame();
+      new MutationObserver(({ length }) => draws[0] += length).observe(document.querySelector("footer"), { childList: true });
+    }`);
+    const url = `${urls[1]}/ws?channel=room:garden`;
+    const guests = cookies.map((cookie) => new WebSocket(url, { headers: { cookie } }));
+    await kim.page.locator("#people button", { hasText: "guest" }).nth(guests.length - 1).waitFor();
+    for (const guest of guests) guest.close();
+    expect(await kim.page.evaluate("Math.max(...draws)")).toBe(1);
+  }, PATIENCE_MS);
+
   test("the server throttles a user who floods a room with long messages", async () => {
     // Counts how many long messages one client publishes while another client publishes 100 short ones.
     const flooded = await bob.page.evaluate(`import("/client.js").then(async ({ connect }) => {
@@ -281,7 +307,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await ann.page.getByRole("button", { name: "bob" }).hover();
     await ann.page.mouse.down();
     await using _abe = await signIn("abe", urls[1]);
-    await shows(ann, "abe has joined");
+    await ann.page.getByRole("button", { name: "abe" }).waitFor();
     await ann.page.mouse.up();
     const placeholder = await ann.page.locator("#write input").getAttribute("placeholder");
     await choose(ann, "everybody");
