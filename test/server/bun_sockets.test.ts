@@ -2,6 +2,7 @@
 import { beforeEach, describe, expect, test } from "bun:test";
 import type { Socket } from "../../src/lib/socket.ts";
 import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/server/sockets/bun_sockets.ts";
+import { BATCH_BYTES_MAX } from "../../src/server/sockets/corks.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { simulatedSockets } from "./simulated_sockets.ts";
 
@@ -105,6 +106,20 @@ describe("the messages of one turn of the event loop", () => {
     for (const message of ["4", "5"]) socket.send(message);
     await nextTurn();
     expect(webSocket.writes.slice(2)).toEqual([["4", "5"]]);
+  });
+
+  test("messages of one turn are batched even if the sender awaits a promise after each", async () => {
+    // Bun runs the first `process.nextTick()` callback of a process early.
+    socket.send("0");
+    await nextTurn();
+    for (const message of ["1", "2", "3", "4"]) await Promise.resolve(socket.send(message));
+    await nextTurn();
+    expect(webSocket.writes).toEqual([["0"], ["1"], ["2", "3", "4"]]);
+  });
+
+  test("a large batch is sent before the turn ends, so that a long loop does not fill the outbox", () => {
+    for (let count = 0; count < 3; count++) socket.send(new Uint8Array(BATCH_BYTES_MAX / 2));
+    expect([webSocket.writes.map(({ length }) => length), socket.bufferedBytes]).toEqual([[1, 2], 0]);
   });
 
   test("a socket stops batching after it has sent only one message in a turn of the event loop", async () => {

@@ -4,7 +4,7 @@
  */
 import { ownBytes } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/close_codes.ts";
-import { Corks } from "./corks.ts";
+import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
 import type { OpenSockets } from "./open_sockets.ts";
 import type { RawSocket, ServerSocket } from "./server_socket.ts";
@@ -156,7 +156,11 @@ function heard(ws: BunWebSocket): boolean {
   return socket !== undefined;
 }
 
-const corks = new Corks(queueMicrotask);
+const { process: runtime } = globalThis as { process?: { nextTick(callback: () => void): void } };
+/** A microtask would end a batch at each `await`. */
+const turnCorks = new Corks((end) => runtime?.nextTick(end));
+/** For the application's own sockets, which it may close as soon as it has awaited a publication. */
+const microtaskCorks = new Corks(queueMicrotask);
 
 /**
  * Adapts a Bun WebSocket for `ServerSocket`. This is a class because closures would need more memory for each
@@ -170,6 +174,7 @@ class BunSocket implements RawSocket {
   readonly owner: ServerSocket;
   readonly #ws: BunWebSocket;
   readonly #isNode: boolean;
+  readonly #corks: Corks;
   /**
    * The batch of messages to send at the end of this event loop turn. Undefined while the socket is not
    * batching. Batching starts with the second message in one turn.
@@ -185,6 +190,7 @@ class BunSocket implements RawSocket {
   constructor(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets) {
     this.#ws = ws;
     this.#isNode = wanted.isNode === true;
+    this.#corks = ws.data instanceof Attached ? turnCorks : microtaskCorks;
     this.owner = sockets.adopt(this, wanted);
   }
 
@@ -194,16 +200,17 @@ class BunSocket implements RawSocket {
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#ws.readyState !== WebSocket.OPEN) return false;
-    const turn = corks.turn();
+    const turn = this.#corks.turn();
     if (this.#held === undefined && this.#turn !== turn) {
       this.#turn = turn;
       this.#ws.send(data);
       return true;
     }
     this.#held ??= [];
-    if (this.#held.push(data) === 1) corks.add(this.owner);
+    if (this.#held.push(data) === 1) this.#corks.add(this.owner);
     // Measuring a string's UTF-8 size is slow, so this uses the upper bound of three bytes per UTF-16 unit.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
+    if (this.#heldBytes >= BATCH_BYTES_MAX) this.uncork();
     return true;
   }
 

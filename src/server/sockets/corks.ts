@@ -1,3 +1,9 @@
+/**
+ * On Bun, a batch of this many bytes is sent before the turn ends. Otherwise, a long loop of publications would fill
+ * the outbox of a fast client.
+ */
+export const BATCH_BYTES_MAX = 131_072;
+
 /** A socket that buffers outgoing messages until the current turn of the event loop ends. */
 export interface Corked {
   /** Sends the messages that were held back. */
