@@ -138,7 +138,7 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
       const raw = rawOf(ws);
       return raw === undefined ? own?.drain?.(ws) : raw.drained();
     },
-    ping: (ws, data) => heard(ws) ? socketOf(ws)?.pinged() : own?.ping?.(ws, data),
+    ping: (ws, data) => heard(ws) ? rawOf(ws)?.pinged() : own?.ping?.(ws, data),
     pong: (ws, data) => heard(ws) ? rawOf(ws)?.ponged() : own?.pong?.(ws, data),
     close(ws, code, reason) {
       const socket = socketOf(ws);
@@ -245,6 +245,16 @@ class BunSocket implements RawSocket {
     this.owner.drained();
   }
 
+  pinged(): void {
+    this.owner.pinged();
+    this.#reportIfEmpty();
+  }
+
+  /** Sending a ping or a pong can empty the buffer, and Bun then emits no `drain` event. */
+  #reportIfEmpty(): void {
+    if (this.#ws.readyState === WebSocket.OPEN && this.bufferedBytes === 0) this.drained();
+  }
+
   ponged(): void {
     if (this.#closeFrame !== undefined) this.#closeFrame.awaitsPong = false;
     this.#closeIfDue();
@@ -263,6 +273,7 @@ class BunSocket implements RawSocket {
 
   ping(): boolean {
     this.#ws.ping();
+    this.#reportIfEmpty();
     return true;
   }
 

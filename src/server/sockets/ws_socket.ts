@@ -45,6 +45,9 @@ export abstract class WsSocket implements RawSocket {
     this.drained = () => {
       // A broken connection discards its buffer. Those bytes must not be reported as sent.
       if (!tcp.destroyed && !tcp.errored) socket.drained();
+      if (this.#unwritten === 0 && this.#fragments === undefined && this.watchControlFrames()) {
+        this.#unwritten++;
+      }
     };
     webSocket.on("message", (data: Buffer<ArrayBuffer>, isBinary: boolean) => {
       socket.received(isBinary ? ownBytes(data) : data.toString());
@@ -115,6 +118,14 @@ export abstract class WsSocket implements RawSocket {
    * earlier: see `BunWsSocket.uncork`.
    */
   protected abstract write(data: string | Bytes): void;
+
+  /**
+   * Called when no message is buffered. If pings or pongs are, returns true, and calls `written` once they are sent.
+   * They count in `bufferedBytes`, so the message before them would otherwise not be reported as delivered.
+   */
+  protected watchControlFrames(): boolean {
+    return false;
+  }
 
   /** Reports incoming traffic to `socket`, for its rate limits and its heartbeat timeout. */
   protected abstract watchInput(socket: ServerSocket, wanted: WantedUpgrade): void;

@@ -67,6 +67,13 @@ class TcpWsSocket extends WsSocket {
     else this.tcp.write(frame, this.written);
   }
 
+  protected override watchControlFrames(): boolean {
+    if (!this.isOpen || this.tcp.writableLength === 0) return false;
+    // The automatic pongs have no callback. An empty write does not work in place of this ping with TLS on Deno.
+    this.webSocket.ping(undefined, false, this.written);
+    return true;
+  }
+
   protected override watchInput(socket: ServerSocket, wanted: WantedUpgrade): void {
     const { webSocket, tcp } = this;
     const { unfinished } = this.#shared;
