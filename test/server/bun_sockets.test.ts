@@ -145,6 +145,13 @@ describe("the messages of one turn of the event loop", () => {
   });
 });
 
+test("a socket emits `drain` if sending a heartbeat empties its buffer, although Bun emits no event", async () => {
+  webSocket.getBufferedAmount = () => webSocket.writes.length === 0 ? 1_000 : 0;
+  socket.send("heartbeat");
+  await nextTurn();
+  expect([socket.bufferedBytes, drains]).toEqual([0, 1]);
+});
+
 test("a leaving node closes the socket of a peer only after the peer has read the last packet", () => {
   openSocket(true);
   socket.send("last packet");

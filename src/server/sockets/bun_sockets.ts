@@ -201,7 +201,9 @@ class BunSocket implements RawSocket {
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#ws.readyState !== WebSocket.OPEN) return false;
     const turn = this.#corks.turn();
-    if (this.#held === undefined && this.#turn !== turn) {
+    // A message behind buffered bytes is always batched, because each batch ends with a `drain` event. Bun emits
+    // none if `send()` empties the buffer.
+    if (this.#held === undefined && this.#turn !== turn && this.#ws.getBufferedAmount() === 0) {
       this.#turn = turn;
       this.#ws.send(data);
       return true;
