@@ -234,39 +234,43 @@ test("the server drops a client whose TLS handshake never stops growing", async 
   expect(sent).toBeLessThan(100);
 }, 60_000);
 
-test("a message is reported as delivered even if a pong waits behind it", async () => {
-  write(CERTIFICATE, PRIVATE_KEY);
-  const cluster = createCluster({ nodeId: "a", dev: true, raft: false });
-  const pinged = Promise.withResolvers<void>();
-  const listener = await serve(cluster, { port: 0, tls: files, onMessage: () => pinged.resolve() });
-  await cluster.start();
-  // The relay stops reading, because a paused TLS client keeps reading on Deno.
-  const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});
-  const relay = net.createServer((near) => {
-    tcp.on("data", (bytes) => near.write(bytes));
-    near.on("error", () => {}).pipe(tcp);
-  });
-  await new Promise<void>((resolve) => relay.listen(0, "127.0.0.1", resolve));
-  const client = new Client((relay.address() as net.AddressInfo).port);
-  client.tcp.write(HANDSHAKE.replace("/", "/ws?id=ann"));
-  await until("Ann is connected", () => cluster.getConnectionNodeId("ann") === "a");
-  tcp.pause();
-  // Sends until the kernel's buffers are full.
-  let isDelivered: Promise<boolean>;
-  do isDelivered = cluster.routeText("ann", "x".repeat(100_000)); while (
-    await Promise.race([isDelivered, sleep(systemClock, 200)])
-  );
-  // An empty ping, and an empty message.
-  client.tcp.write(Uint8Array.of(0x89, 0x80, 0, 0, 0, 0, 0x81, 0x80, 0, 0, 0, 0));
-  await pinged.promise;
-  tcp.resume();
-  await isDelivered;
-  for (const each of [client.tcp, tcp]) each.destroy();
-  relay.close();
-  await cluster.shutdown({ force: true });
-  await listener.close();
-  expect(await isDelivered).toBe(true);
-}, 60_000);
+test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81]])(
+  "a buffered message is reported as delivered even if the client sends a %s meanwhile",
+  async (_kind, firstByte) => {
+    write(CERTIFICATE, PRIVATE_KEY);
+    const cluster = createCluster({ nodeId: "a", dev: true, raft: false });
+    const received = Promise.withResolvers<void>();
+    const listener = await serve(cluster, { port: 0, tls: files, onMessage: () => received.resolve() });
+    await cluster.start();
+    // The relay stops reading, because a paused TLS client keeps reading on Deno.
+    const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});
+    const relay = net.createServer((near) => {
+      tcp.on("data", (bytes) => near.write(bytes));
+      near.on("error", () => {}).pipe(tcp);
+    });
+    await new Promise<void>((resolve) => relay.listen(0, "127.0.0.1", resolve));
+    const client = new Client((relay.address() as net.AddressInfo).port);
+    client.tcp.write(HANDSHAKE.replace("/", "/ws?id=ann"));
+    await until("Ann is connected", () => cluster.getConnectionNodeId("ann") === "a");
+    tcp.pause();
+    // Sends until the kernel's buffers are full.
+    let isDelivered: Promise<boolean>;
+    do isDelivered = cluster.routeText("ann", "x".repeat(100_000)); while (
+      await Promise.race([isDelivered, sleep(systemClock, 200)])
+    );
+    // An empty frame of that kind, and an empty message.
+    client.tcp.write(Uint8Array.of(firstByte, 0x80, 0, 0, 0, 0, 0x81, 0x80, 0, 0, 0, 0));
+    await received.promise;
+    tcp.resume();
+    await isDelivered;
+    for (const each of [client.tcp, tcp]) each.destroy();
+    relay.close();
+    await cluster.shutdown({ force: true });
+    await listener.close();
+    expect(await isDelivered).toBe(true);
+  },
+  60_000,
+);
 
 test("a node that uses TLS tells the others to connect with wss", async () => {
   write(CERTIFICATE, PRIVATE_KEY);

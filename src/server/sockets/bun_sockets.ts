@@ -3,6 +3,7 @@
  * event handlers for all sockets of a server.
  */
 import { ownBytes } from "../../lib/bytes.ts";
+import { systemClock } from "../../lib/clock.ts";
 import { CLOSE } from "../../lib/close_codes.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
@@ -133,6 +134,7 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
       if (socket === undefined) return own?.message?.(ws, data);
       socket.arrived(1, data.length);
       socket.received(typeof data === "string" ? data : ownBytes(data));
+      rawOf(ws)?.checkAfterRead();
     },
     drain(ws) {
       const raw = rawOf(ws);
@@ -153,6 +155,7 @@ function heard(ws: BunWebSocket): boolean {
   const socket = socketOf(ws);
   socket?.arrived(1, 0);
   socket?.heard();
+  rawOf(ws)?.checkAfterRead();
   return socket !== undefined;
 }
 
@@ -183,6 +186,7 @@ class BunSocket implements RawSocket {
   #heldBytes = 0;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
+  #isCheckDue = false;
   /** The close frame that `close()` has postponed. */
   #closeFrame: { readonly code: number; readonly reason: string; awaitsPong: boolean } | undefined =
     undefined;
@@ -255,6 +259,16 @@ class BunSocket implements RawSocket {
   /** Sending a ping or a pong can empty the buffer, and Bun then emits no `drain` event. */
   #reportIfEmpty(): void {
     if (this.#ws.readyState === WebSocket.OPEN && this.bufferedBytes === 0) this.drained();
+  }
+
+  /** After reading from a client, Bun may empty the send buffer without a `drain` event. */
+  checkAfterRead(): void {
+    if (this.#isCheckDue || this.bufferedBytes === 0) return;
+    this.#isCheckDue = true;
+    systemClock.timer(0, () => {
+      this.#isCheckDue = false;
+      this.#reportIfEmpty();
+    });
   }
 
   ponged(): void {
