@@ -21,7 +21,7 @@ import {
 import { matcherOf } from "./pattern.ts";
 import { Presence } from "./presence.ts";
 import { Partitions } from "./partitions.ts";
-import { type Subscription, Subscriptions } from "./subscriptions.ts";
+import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
 export const channelAudience = (name: string): string => `c${name}`;
 export const userAudience = (userId: string): string => `u${userId}`;
@@ -65,7 +65,8 @@ export class Audiences {
   readonly #presence: Presence;
   readonly #memberReplication: Replication;
   #lastNumber = 0;
-  #channelSubscriptions = 0;
+  /** The total weight of this node's channel subscriptions: see `subscriptionWeight()`. */
+  #weight = 0;
   #hasJoined = false;
 
   /**
@@ -139,9 +140,12 @@ export class Audiences {
     return true;
   }
 
-  /** Whether the connections of this node have `nodeSubscriptionsMax` channel subscriptions, or more. */
+  /**
+   * Whether this node has reached `nodeSubscriptionsMax`. Disconnected members count during their grace period,
+   * because clients could otherwise fill the memory by reconnecting.
+   */
   get isFull(): boolean {
-    return this.#channelSubscriptions >= this.#options.nodeSubscriptionsMax;
+    return this.#weight + this.#presence.disconnectedWeight >= this.#options.nodeSubscriptionsMax;
   }
 
   /** Must be called once this node has joined the cluster. */
@@ -229,7 +233,9 @@ export class Audiences {
     const number = earlier?.number ?? ++this.#lastNumber;
     const subscription = { connectionId, userId: details.userId, outbox, info, joinedAt, number };
     this.#subscriptions.add(audience, subscription);
-    if (earlier === undefined && isChannel(audience)) this.#channelSubscriptions++;
+    if (isChannel(audience)) {
+      this.#weight += subscriptionWeight(info) - subscriptionWeight(earlier?.info ?? "");
+    }
     if (this.#hasPresence(audience)) this.#presence.put(audience.slice(1), subscription);
   }
 
@@ -241,7 +247,7 @@ export class Audiences {
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);
     if (subscription === undefined) return false;
-    if (isChannel(audience)) this.#channelSubscriptions--;
+    if (isChannel(audience)) this.#weight -= subscriptionWeight(subscription.info);
     // A newer connection with the same id may have joined already, and the two share one entry in the member table.
     if (this.#hasPresence(audience) && !this.includes(audience, subscription.connectionId)) {
       this.#presence.remove(audience.slice(1), subscription, isFinal);

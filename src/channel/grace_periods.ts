@@ -7,6 +7,8 @@ interface GracePeriod {
   readonly channel: string;
   /** The connection that the person has lost. */
   readonly member: Member;
+  /** How much the member counts towards this node's `nodeSubscriptionsMax`. */
+  readonly weight: number;
 }
 
 /**
@@ -19,29 +21,38 @@ export class GracePeriods {
   readonly #deadlines: Deadlines<GracePeriod>;
   /** The running grace periods. The outer key is the channel's name, and the inner key is `personOf(member)`. */
   readonly #running = new Map<string, Map<string, Deadline<GracePeriod>>>();
+  #weight = 0;
   #stopped = false;
 
   constructor(clock: Clock, onExpired: (channel: string, member: Member) => void) {
     this.#clock = clock;
-    this.#deadlines = new Deadlines(clock, ({ channel, member }) => {
+    this.#deadlines = new Deadlines(clock, ({ channel, member, weight }) => {
+      this.#weight -= weight;
       this.cancel(channel, member);
       onExpired(channel, member);
     });
+  }
+
+  /** The total weight of the running grace periods. */
+  get weight(): number {
+    return this.#weight;
   }
 
   /**
    * Starts a grace period that ends at `until`, in `Clock.now()` milliseconds. If the person already has one,
    * keeps the period that ends later.
    */
-  start(channel: string, member: Member, until: number): void {
+  start(period: GracePeriod, until: number): void {
+    const { channel, member } = period;
     if (this.#stopped || until <= this.#clock.now()) return;
     const people = this.#running.get(channel) ?? new Map<string, Deadline<GracePeriod>>();
     const earlier = people.get(personOf(member));
     if (earlier !== undefined) {
       if (earlier.at > until) return;
-      this.#deadlines.cancel(earlier);
+      this.#cancelDeadline(earlier);
     }
-    people.set(personOf(member), this.#deadlines.add({ channel, member }, until));
+    people.set(personOf(member), this.#deadlines.add(period, until));
+    this.#weight += period.weight;
     this.#running.set(channel, people);
   }
 
@@ -49,9 +60,14 @@ export class GracePeriods {
     const people = this.#running.get(channel);
     const deadline = people?.get(personOf(member));
     if (people === undefined || deadline === undefined) return;
-    this.#deadlines.cancel(deadline);
+    this.#cancelDeadline(deadline);
     people.delete(personOf(member));
     if (people.size === 0) this.#running.delete(channel);
+  }
+
+  #cancelDeadline(deadline: Deadline<GracePeriod>): void {
+    this.#weight -= deadline.item?.weight ?? 0;
+    this.#deadlines.cancel(deadline);
   }
 
   has(channel: string, member: Member): boolean {

@@ -8,7 +8,7 @@ import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import { GracePeriods } from "./grace_periods.ts";
-import type { Subscription } from "./subscriptions.ts";
+import { type Subscription, subscriptionWeight } from "./subscriptions.ts";
 
 /**
  * A member's key in the `claims` table is `channel + SEPARATOR + connectionId`. No connectionId contains this
@@ -75,6 +75,11 @@ export class Presence {
       if (this.#watches.get(channel)?.listeners.size === 0) this.#watches.delete(channel);
     });
     claims.onChange((change) => this.#changed(change));
+  }
+
+  /** The total weight of this node's own members that are in their grace period: see `subscriptionWeight()`. */
+  get disconnectedWeight(): number {
+    return this.#gracePeriods.weight;
   }
 
   /** Announces one of this node's connections as a member, or updates the member's `info`. */
@@ -206,7 +211,8 @@ export class Presence {
     if (this.#claims.table.claim(previous.owner, id) !== NONE) return;
     const member = decodeMember(id, previous.owner, previous.value);
     const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
-    this.#gracePeriods.start(channel, member, lostAt + this.#leaveDelayMsOf(channel));
+    const weight = previous.owner === this.#claims.self ? subscriptionWeight(JSON.stringify(member.info)) : 0;
+    this.#gracePeriods.start({ channel, member, weight }, lostAt + this.#leaveDelayMsOf(channel));
   }
 
   /** Also returns a lost node's member until `#changed()` has started the member's grace period. */

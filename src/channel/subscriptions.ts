@@ -9,6 +9,8 @@ import type { Claims } from "../replica/claims.ts";
  * peers each time.
  */
 const LINGER_MS = 1_000;
+/** A subscription counts once for each 256 characters of its `info`, because a node keeps several copies of it. */
+const COUNTED_INFO_LENGTH = 256;
 
 /** A local connection's subscription to an audience (a channel or a user). */
 export interface Subscription {
@@ -20,6 +22,11 @@ export interface Subscription {
   readonly joinedAt: number;
   /** A sequence number that increases with each new subscription on this node. */
   readonly number: number;
+}
+
+/** Returns how many times a subscription with this `info` counts towards `nodeSubscriptionsMax`. */
+export function subscriptionWeight(info: string): number {
+  return Math.ceil(info.length / COUNTED_INFO_LENGTH);
 }
 
 interface Audience {

@@ -204,6 +204,47 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a subscription with a long info counts several times towards nodeSubscriptionsMax", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 2 });
+    const room = node.cluster.channel("room");
+    const isFullWith = async (jsonLength: number): Promise<boolean> => {
+      await sim.settle(room.add("eve", { info: "x".repeat(jsonLength - 2) }));
+      return node.cluster.serving.channels.isFull;
+    };
+    node.connect("eve");
+    expect([await isFullWith(257), await isFullWith(256), await isFullWith(1_024)]).toEqual([
+      true,
+      false,
+      true,
+    ]);
+    await sim.settle(room.remove("eve"));
+    expect(await isFullWith(256)).toBe(false);
+    await sim.stop();
+  });
+
+  test("a disconnected member counts towards nodeSubscriptionsMax of its node until it returns or leaves", async () => {
+    const sim = new SimCluster(3);
+    const options = { nodeSubscriptionsMax: 2, channels: { room: { presence: true, leaveDelayMs: 5_000 } } };
+    const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+    await sim.whole();
+    const fullAfterVisit = async (userId: string, tabs: string[]): Promise<boolean[]> => {
+      for (const id of tabs) {
+        a.cluster.registerConnection(id, { userId }, new FakeSink(sim.clock));
+        await sim.settle(a.cluster.channel("room").add(id));
+      }
+      for (const id of tabs) a.cluster.unregisterConnection(id);
+      await sim.clock.advance(100);
+      return [a, b].map(({ cluster }) => cluster.serving.channels.isFull);
+    };
+    expect(await fullAfterVisit("ann", ["1", "2"])).toEqual([false, false]);
+    expect(await fullAfterVisit("ann", ["3"])).toEqual([false, false]);
+    expect(await fullAfterVisit("eve", ["4"])).toEqual([true, false]);
+    await sim.clock.advance(5_000);
+    expect(await fullAfterVisit("bob", ["5"])).toEqual([false, false]);
+    await sim.stop();
+  });
+
   test("clients share one budget for cached rights, and each client can always cache 64", async () => {
     const sim = new SimCluster(3);
     const { serving } = (await sim.node("a")).cluster;

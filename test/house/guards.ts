@@ -891,6 +891,15 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a connection can be subscribed to at most connectionChannelsMax channels",
   },
   {
+    harm: "reconnecting clients fill a node's memory with disconnected members",
+    file: "src/channel/audiences.ts",
+    guard: "this.#weight + this.#presence.disconnectedWeight",
+    instead: "this.#weight",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a disconnected member counts towards nodeSubscriptionsMax of its node until it returns or leaves",
+  },
+  {
     harm: "many connections fill a node's memory with subscriptions",
     file: "src/server/client_channels.ts",
     guard: "if (this.#serving.channels.isFull && this.#isExtra(channel)) {",
