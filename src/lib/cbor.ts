@@ -4,11 +4,20 @@
  */
 import { Encoder } from "./vendor/cbor_x.mjs";
 
+/** After a longer value, the encoder drops its buffer. That buffer is several times as large, and never shrinks. */
+const LONG_VALUE_BYTES = 2 * 1_048_576;
+const INITIAL_BUFFER_BYTES = 8_192;
+
 const codec = new Encoder({ useRecords: false, tagUint8Array: false });
 
 /** Returns `value` as CBOR. The returned array shares its buffer with no other array. */
 export function encodeCbor(value: unknown): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(codec.encode(value));
+  const encoded = codec.encode(value);
+  if (encoded.byteLength > LONG_VALUE_BYTES) {
+    // cbor-x needs a `Buffer` on runtimes that have that class. This call copies into an array of the same class.
+    codec.useBuffer(Uint8Array.prototype.slice.call(encoded, 0, INITIAL_BUFFER_BYTES));
+  }
+  return new Uint8Array(encoded);
 }
 
 /**

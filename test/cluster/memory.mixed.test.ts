@@ -89,3 +89,9 @@ test("a server on Deno soon frees the connections that closed before their TLS h
   const [, kept] = await child.waitFor(/(-?\d+) bytes/);
   expect(Number(kept)).toBeLessThan(3_500);
 }, 30_000);
+
+test("the CBOR encoder frees its buffer after a long value, such as a Socket.IO event", async () => {
+  await using child = startWithGc("cbor_memory.ts");
+  const [, kept] = await child.waitFor(/(\d+) MB/);
+  expect(Number(kept)).toBeLessThan(20);
+}, 30_000);

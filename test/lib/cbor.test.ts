@@ -14,3 +14,10 @@ describe.each([0, 20, 61, 62, 63, 64, 300])("with %d characters of padding in th
     expect(received(`\ud800${rest}`)).toEqual({ [`\ufffd${rest}`]: `\ufffd${rest}` });
   });
 });
+
+test("encodeCbor() still works after a long value has made it drop its buffer", () => {
+  for (const length of [3_000_000, 100, 3_000_000, 10_000, 1]) {
+    const text = "é".repeat(length);
+    expect(decodeCbor(encodeCbor(text)) === text).toBe(true);
+  }
+});
