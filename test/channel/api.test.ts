@@ -98,3 +98,24 @@ test("the HTTP API ignores the parameters of the path at which an application ha
   await listener.close();
   expect(sink.received).toEqual(paths);
 });
+
+test("the HTTP API sends nothing if middleware has consumed the body of the request", async () => {
+  const app = new Hono();
+  app.use(async (c, next) => {
+    await c.req.raw.body?.pipeTo(new WritableStream());
+    await next();
+  });
+  app.route("/", flotillaRoutes(node.cluster, { apiToken: "all" }));
+  const listener = await listen({ port: 0, fetch: app.fetch });
+  const sink = new FakeSink(systemClock);
+  node.cluster.registerConnection("dog", { userId: "dog" }, sink);
+  const headers = { authorization: "Bearer all" };
+  const answers = [];
+  for (const [method, path] of [["POST", "users/dog"], ["PUT", "streams/dog"]] as const) {
+    const response = await fetch(`${listener.url}/api/${path}`, { method, headers, body: "hello" });
+    answers.push([response.status, (await response.text()).includes("middleware")]);
+  }
+  await listener.close();
+  expect(answers).toEqual([[501, true], [501, true]]);
+  expect(sink.received).toEqual([]);
+});

@@ -21,8 +21,7 @@ const LINE_FEED = 10;
  */
 export async function readBody(request: Request, bytesMax: number, clock: Clock): Promise<Bytes | Response> {
   if (Number(request.headers.get("content-length") ?? 0) > bytesMax) return tooLarge("body", bytesMax);
-  if (request.body === null) return new Uint8Array(0);
-  const reader = request.body.getReader();
+  const reader = bodyOf(request).getReader();
   const chunks: Uint8Array[] = [];
   let length = 0;
   while (true) {
@@ -36,6 +35,16 @@ export async function readBody(request: Request, bytesMax: number, clock: Clock)
     }
     chunks.push(chunk);
   }
+}
+
+/** Returns the body of a request, which may be empty. Throws `unsupported` if the body has already been read. */
+export function bodyOf({ body, bodyUsed, headers }: Request): ReadableStream<Uint8Array> {
+  if (body === null || headers.get("content-length") === "0") {
+    return new ReadableStream({ start: (controller) => controller.close() });
+  }
+  if (!bodyUsed) return body;
+  const why = "middleware has already read it; let the middleware read `c.req.raw.clone()` instead";
+  throw new FlotillaError("unsupported", `cannot read the body of the request: ${why}`);
 }
 
 /**

@@ -4,6 +4,7 @@ import { STATUS_OF_OUTCOME } from "../errors.ts";
 import type { ServedCluster } from "../serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import {
+  bodyOf,
   CONNECTION_IDS_BYTES_MAX,
   connectionIdsOf,
   isText,
@@ -30,7 +31,7 @@ type StreamsCluster = Pick<ServedCluster, "deliverStream" | "deliverStreams" | "
  */
 export async function putStream(c: HttpContext, cluster: StreamsCluster): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const result = await cluster.deliverStream(connectionId, bodyOf(c), optionsOf(c));
+  const result = await cluster.deliverStream(connectionId, bodyOf(c.req.raw), optionsOf(c));
   return Response.json(toJson(result), { status: STATUS_OF_OUTCOME[result.outcome] });
 }
 
@@ -44,8 +45,10 @@ export async function putStream(c: HttpContext, cluster: StreamsCluster): Promis
  */
 export async function putStreams(c: HttpContext, cluster: StreamsCluster): Promise<Response> {
   const options = optionsOf(c);
-  if (c.req.query("ids") !== undefined) return await streamToMany(cluster, idsOf(c), bodyOf(c), options);
-  const head = await readFirstLine(bodyOf(c), CONNECTION_IDS_BYTES_MAX, cluster.serving.clock);
+  if (c.req.query("ids") !== undefined) {
+    return await streamToMany(cluster, idsOf(c), bodyOf(c.req.raw), options);
+  }
+  const head = await readFirstLine(bodyOf(c.req.raw), CONNECTION_IDS_BYTES_MAX, cluster.serving.clock);
   if (head instanceof Response) return head;
   const ids = connectionIdsOf(parseJson(head.line, "the first line of the body"));
   const { totalBytes } = options;
@@ -94,10 +97,6 @@ function idsOf(c: HttpContext): string[] {
 function toJson({ outcome, bytes, chunks, ms, reason }: StreamResult): Record<string, unknown> {
   const delivered = STATUS_OF_OUTCOME[outcome] === 200;
   return { delivered, outcome, bytes, chunks, ms: Math.round(ms), reason };
-}
-
-function bodyOf(c: HttpContext): ReadableStream<Uint8Array> {
-  return c.req.raw.body ?? new ReadableStream({ start: (controller) => controller.close() });
 }
 
 /** Reads the stream options from the query and the headers. @throws FlotillaError `malformed` */
