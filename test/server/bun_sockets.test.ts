@@ -4,6 +4,7 @@ import type { Socket } from "../../src/lib/socket.ts";
 import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/server/sockets/bun_sockets.ts";
 import { BATCH_BYTES_MAX } from "../../src/server/sockets/corks.ts";
 import { SimClock } from "../support/sim_clock.ts";
+import { until } from "../support/until.ts";
 import { simulatedSockets } from "./simulated_sockets.ts";
 
 /** Records each simulated system call in `writes`, as the list of messages sent by that call. */
@@ -147,9 +148,19 @@ describe("the messages of one turn of the event loop", () => {
 
 test("a socket emits `drain` if sending a heartbeat empties its buffer, although Bun emits no event", async () => {
   webSocket.getBufferedAmount = () => webSocket.writes.length === 0 ? 1_000 : 0;
+  expect(socket.bufferedBytes).toBe(1_000);
   socket.send("heartbeat");
-  await nextTurn();
+  await until("the socket has drained", () => drains > 0);
   expect([socket.bufferedBytes, drains]).toEqual([0, 1]);
+});
+
+test("a closing socket sends its close frame when its buffer is empty, even if Bun emits no event", async () => {
+  let polls = 0;
+  webSocket.getBufferedAmount = () => ++polls < 5 ? 1_000 : 0;
+  socket.close(4000, "");
+  expect(webSocket.writes).toEqual([]);
+  await until("the socket has sent a frame", () => webSocket.writes.length > 0);
+  expect(webSocket.writes).toEqual([[4000]]);
 });
 
 test("a leaving node closes the socket of a peer only after the peer has read the last packet", () => {

@@ -234,13 +234,12 @@ test("the server drops a client whose TLS handshake never stops growing", async 
   expect(sent).toBeLessThan(100);
 }, 60_000);
 
-test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81]])(
+test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81], ["fragment", 0x01]])(
   "a buffered message is reported as delivered even if the client sends a %s meanwhile",
   async (_kind, firstByte) => {
     write(CERTIFICATE, PRIVATE_KEY);
     const cluster = createCluster({ nodeId: "a", dev: true, raft: false });
-    const received = Promise.withResolvers<void>();
-    const listener = await serve(cluster, { port: 0, tls: files, onMessage: () => received.resolve() });
+    const listener = await serve(cluster, { port: 0, tls: files });
     await cluster.start();
     // The relay stops reading, because a paused TLS client keeps reading on Deno.
     const tcp = net.connect(listener.port, "127.0.0.1").on("error", () => {});
@@ -258,9 +257,9 @@ test.each<[string, number]>([["ping", 0x89], ["pong", 0x8a], ["message", 0x81]])
     do isDelivered = cluster.routeText("ann", "x".repeat(100_000)); while (
       await Promise.race([isDelivered, sleep(systemClock, 200)])
     );
-    // An empty frame of that kind, and an empty message.
-    client.tcp.write(Uint8Array.of(firstByte, 0x80, 0, 0, 0, 0, 0x81, 0x80, 0, 0, 0, 0));
-    await received.promise;
+    // An empty frame of that kind. No event tells when the server has read a fragment.
+    client.tcp.write(Uint8Array.of(firstByte, 0x80, 0, 0, 0, 0));
+    await sleep(systemClock, 100);
     tcp.resume();
     await isDelivered;
     for (const each of [client.tcp, tcp]) each.destroy();

@@ -12,6 +12,8 @@ import type { RawSocket, ServerSocket } from "./server_socket.ts";
 
 /** When Bun has closed a socket with 1009, it reports the code 1006 and this reason. */
 const TOO_BIG = "Received too big message";
+/** The maximum interval between polls of a send buffer that is not empty. */
+const POLL_MS_MAX = 100;
 
 /**
  * The parts of Bun's ServerWebSocket that this file uses. Bun's own types are not available when Deno
@@ -134,13 +136,12 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
       if (socket === undefined) return own?.message?.(ws, data);
       socket.arrived(1, data.length);
       socket.received(typeof data === "string" ? data : ownBytes(data));
-      rawOf(ws)?.checkAfterRead();
     },
     drain(ws) {
       const raw = rawOf(ws);
       return raw === undefined ? own?.drain?.(ws) : raw.drained();
     },
-    ping: (ws, data) => heard(ws) ? rawOf(ws)?.pinged() : own?.ping?.(ws, data),
+    ping: (ws, data) => heard(ws) ? socketOf(ws)?.pinged() : own?.ping?.(ws, data),
     pong: (ws, data) => heard(ws) ? rawOf(ws)?.ponged() : own?.pong?.(ws, data),
     close(ws, code, reason) {
       const socket = socketOf(ws);
@@ -155,7 +156,6 @@ function heard(ws: BunWebSocket): boolean {
   const socket = socketOf(ws);
   socket?.arrived(1, 0);
   socket?.heard();
-  rawOf(ws)?.checkAfterRead();
   return socket !== undefined;
 }
 
@@ -186,7 +186,7 @@ class BunSocket implements RawSocket {
   #heldBytes = 0;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
-  #isCheckDue = false;
+  #isPolling = false;
   /** The close frame that `close()` has postponed. */
   #closeFrame: { readonly code: number; readonly reason: string; awaitsPong: boolean } | undefined =
     undefined;
@@ -199,15 +199,13 @@ class BunSocket implements RawSocket {
   }
 
   get bufferedBytes(): number {
-    return this.#ws.getBufferedAmount() + this.#heldBytes;
+    return this.#watchBuffer() + this.#heldBytes;
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#ws.readyState !== WebSocket.OPEN) return false;
     const turn = this.#corks.turn();
-    // A message behind buffered bytes is always batched, because each batch ends with a `drain` event. Bun emits
-    // none if `send()` empties the buffer.
-    if (this.#held === undefined && this.#turn !== turn && this.#ws.getBufferedAmount() === 0) {
+    if (this.#held === undefined && this.#turn !== turn) {
       this.#turn = turn;
       this.#ws.send(data);
       return true;
@@ -251,23 +249,22 @@ class BunSocket implements RawSocket {
     this.owner.drained();
   }
 
-  pinged(): void {
-    this.owner.pinged();
-    this.#reportIfEmpty();
+  /**
+   * Returns the number of bytes in Bun's send buffer. If there are any, ensures that `drained()` is called once they
+   * are gone. Bun emits no `drain` event if the buffer empties during a send, a ping, a pong or a read.
+   */
+  #watchBuffer(pollMs = 1): number {
+    const bytes = this.#ws.getBufferedAmount();
+    if (bytes > 0 && !this.#isPolling) this.#pollAfter(pollMs);
+    return bytes;
   }
 
-  /** Sending a ping or a pong can empty the buffer, and Bun then emits no `drain` event. */
-  #reportIfEmpty(): void {
-    if (this.#ws.readyState === WebSocket.OPEN && this.bufferedBytes === 0) this.drained();
-  }
-
-  /** After reading from a client, Bun may empty the send buffer without a `drain` event. */
-  checkAfterRead(): void {
-    if (this.#isCheckDue || this.bufferedBytes === 0) return;
-    this.#isCheckDue = true;
-    systemClock.timer(0, () => {
-      this.#isCheckDue = false;
-      this.#reportIfEmpty();
+  #pollAfter(delayMs: number): void {
+    this.#isPolling = true;
+    systemClock.timer(delayMs, () => {
+      this.#isPolling = false;
+      if (this.#ws.readyState !== WebSocket.OPEN) return;
+      if (this.#watchBuffer(Math.min(delayMs * 2, POLL_MS_MAX)) === 0) this.drained();
     });
   }
 
@@ -278,7 +275,7 @@ class BunSocket implements RawSocket {
 
   #closeIfDue(): void {
     const frame = this.#closeFrame;
-    if (frame === undefined || frame.awaitsPong || this.#ws.getBufferedAmount() > 0) return;
+    if (frame === undefined || frame.awaitsPong || this.#watchBuffer() > 0) return;
     this.#closeFrame = undefined;
     this.#ws.close(frame.code, frame.reason);
   }
@@ -289,7 +286,6 @@ class BunSocket implements RawSocket {
 
   ping(): boolean {
     this.#ws.ping();
-    this.#reportIfEmpty();
     return true;
   }
 
