@@ -154,6 +154,14 @@ test("a socket emits `drain` if sending a heartbeat empties its buffer, although
   expect([socket.bufferedBytes, drains]).toEqual([0, 1]);
 });
 
+test("a socket emits `drain` if its buffer shrinks without an event, as when the client keeps sending", async () => {
+  webSocket.getBufferedAmount = () => 1_000;
+  expect(socket.bufferedBytes).toBe(1_000);
+  webSocket.getBufferedAmount = () => 500;
+  await until("the socket has drained", () => drains > 0).finally(() => socket.terminate());
+  expect(drains).toBe(1);
+});
+
 test("a closing socket sends its close frame when its buffer is empty, even if Bun emits no event", async () => {
   let polls = 0;
   webSocket.getBufferedAmount = () => ++polls < 5 ? 1_000 : 0;

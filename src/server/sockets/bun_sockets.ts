@@ -186,7 +186,8 @@ class BunSocket implements RawSocket {
   #heldBytes = 0;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
-  #isPolling = false;
+  /** The largest size of the send buffer that was seen since the last poll. 0 if no poll is scheduled. */
+  #peakBytes = 0;
   /** The close frame that `close()` has postponed. */
   #closeFrame: { readonly code: number; readonly reason: string; awaitsPong: boolean } | undefined =
     undefined;
@@ -250,21 +251,22 @@ class BunSocket implements RawSocket {
   }
 
   /**
-   * Returns the number of bytes in Bun's send buffer. If there are any, ensures that `drained()` is called once they
-   * are gone. Bun emits no `drain` event if the buffer empties during a send, a ping, a pong or a read.
+   * Returns the number of bytes in Bun's send buffer. Polls a buffer that is not empty, because Bun emits no
+   * `drain` event if the buffer shrinks during a send, a ping, a pong or a read.
    */
   #watchBuffer(pollMs = 1): number {
     const bytes = this.#ws.getBufferedAmount();
-    if (bytes > 0 && !this.#isPolling) this.#pollAfter(pollMs);
+    if (bytes > 0 && this.#peakBytes === 0) this.#pollAfter(pollMs);
+    this.#peakBytes = Math.max(this.#peakBytes, bytes);
     return bytes;
   }
 
   #pollAfter(delayMs: number): void {
-    this.#isPolling = true;
     systemClock.timer(delayMs, () => {
-      this.#isPolling = false;
+      const peakBytes = this.#peakBytes;
+      this.#peakBytes = 0;
       if (this.#ws.readyState !== WebSocket.OPEN) return;
-      if (this.#watchBuffer(Math.min(delayMs * 2, POLL_MS_MAX)) === 0) this.drained();
+      if (this.#watchBuffer(Math.min(delayMs * 2, POLL_MS_MAX)) < peakBytes) this.drained();
     });
   }
 
