@@ -122,6 +122,25 @@ describe("a server of node:http", () => {
     await until("the drain is reported", () => isDrained);
   });
 
+  test("attach() does not keep pinging a slow client whose pongs wait behind an upload", async () => {
+    const client = await rawClient(await attached());
+    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
+    for (let round = 0; round < 4; round++) {
+      client.pause();
+      do {
+        sink.send("x".repeat(8_000));
+        await new Promise((resolve) => setImmediate(resolve));
+      } while (sink.bufferedBytes === 0);
+      let isDrained = false;
+      sink.onDrain = () => isDrained = sink.bufferedBytes === 0;
+      client.resume();
+      await until("the drain is reported", () => isDrained);
+    }
+    sink.close(4000, "");
+    await until("the client has read everything", () => client.closeFrame() !== undefined);
+    expect(client.pings).toBeLessThanOrEqual(1);
+  }, 30_000);
+
   test.each(
     [
       ["messagesPerSecond", "text"],

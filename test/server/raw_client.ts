@@ -13,7 +13,10 @@ export const OPCODE = { text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as con
  * frame. It never answers close frames by itself, and answers pings only if `answersPings` is set.
  */
 export class RawClient {
-  /** The frames received from the server. Pings are left out, because they can arrive at any time. */
+  /**
+   * The frames received from the server. Pings are left out, because they can arrive at any time. So are pongs,
+   * until `send()` has sent a ping.
+   */
   readonly frames: Frame[] = [];
   /** How many pings the server has sent. */
   pings = 0;
@@ -24,6 +27,7 @@ export class RawClient {
   body = "";
   ended = false;
   readonly #tcp: net.Socket;
+  #hasPinged = false;
   #bytes = new Uint8Array(0);
   /**
    * Received chunks that are not in `#bytes` yet. They are appended once the whole next frame has arrived.
@@ -77,6 +81,7 @@ export class RawClient {
 
   /** Sends one whole frame, masked with zeros. */
   send(opcode: number, payload: Uint8Array | string): void {
+    this.#hasPinged ||= opcode === OPCODE.ping;
     const bytes = typeof payload === "string" ? new TextEncoder().encode(payload) : payload;
     const long = bytes.byteLength > 65_535 ? 8 : bytes.byteLength > 125 ? 2 : 0;
     const frame = new Uint8Array(2 + long + 4 + bytes.byteLength);
@@ -172,7 +177,7 @@ export class RawClient {
     if (opcode === OPCODE.ping) {
       this.pings++;
       if (this.answersPings) this.send(OPCODE.pong, payload);
-    } else this.frames.push({ opcode, payload });
+    } else if (opcode !== OPCODE.pong || this.#hasPinged) this.frames.push({ opcode, payload });
     this.#bytes = bytes.slice(start + length);
     return true;
   }

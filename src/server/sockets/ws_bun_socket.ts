@@ -18,6 +18,7 @@ export class BunWsSocket extends WsSocket {
   /** The messages to send in one system call at the end of this turn of the event loop. */
   readonly #held: (string | Bytes)[] = [];
   #heldBytes = 0;
+  #awaitsPong = false;
 
   override get bufferedBytes(): number {
     return super.bufferedBytes + this.#heldBytes;
@@ -33,9 +34,14 @@ export class BunWsSocket extends WsSocket {
     };
     if (webSocket.bufferedAmount > 0) return sendHeld();
     this.#native?.cork(sendHeld);
+    if (webSocket.bufferedAmount === 0) return;
     // Bun calls `written` for corked messages even if the kernel has not taken them, and has no drain event.
     // The callback of a ping behind these messages tells when the buffer is empty.
-    if (webSocket.bufferedAmount > 0) webSocket.ping(undefined, false, this.drained);
+    // While a ping is unanswered, a pong takes its place, because a pong needs no answer (RFC 6455, 5.5.3).
+    // A client of the ws package disconnects if more than 60 of its answers wait behind an upload.
+    if (this.#awaitsPong) webSocket.pong(undefined, false, this.drained);
+    else webSocket.ping(undefined, false, this.drained);
+    this.#awaitsPong = true;
   }
 
   protected override write(data: string | Bytes): void {
@@ -50,7 +56,7 @@ export class BunWsSocket extends WsSocket {
     const count = (data: Buffer): void => socket.arrived(1, data.length);
     const heard = (): void => socket.heard();
     this.webSocket.on("message", count).on("ping", count).on("pong", count);
-    this.webSocket.on("ping", () => socket.pinged());
+    this.webSocket.on("ping", () => socket.pinged()).on("pong", () => this.#awaitsPong = false);
     this.webSocket.on("ping", heard).on("pong", heard);
   }
 }
