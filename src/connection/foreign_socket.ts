@@ -9,6 +9,14 @@ const UNCOMPRESSED_TEXT = { compress: false, binary: false };
 /** The arguments of `addEventListener()` and `removeEventListener()`. */
 export type Listening = Parameters<StandardWebSocket["addEventListener"]>;
 
+/** What the ws package adds to a standard WebSocket. */
+interface WsExtras {
+  /** Other sockets ignore `options`. */
+  send(data: string | Bytes, options: typeof UNCOMPRESSED): void;
+  /** The TCP socket. This property is undocumented. */
+  readonly _socket?: { readonly errored: Error | null; readonly destroyed: boolean };
+}
+
 /**
  * Wraps a WebSocket that the application or the runtime has opened. An outbox computes from `bufferedAmount`
  * which messages are delivered, so this class lets that number fall only when the kernel has taken bytes.
@@ -17,8 +25,7 @@ export class ForeignSocket implements StandardWebSocket {
   /** Setting this property does not affect the wrapped socket, whose `binaryType` the application may rely on. */
   binaryType = "arraybuffer";
   readonly terminate?: () => void;
-  /** Only the ws package reads the second argument of `send()`. */
-  readonly #webSocket: StandardWebSocket & { send(data: string | Bytes, options: typeof UNCOMPRESSED): void };
+  readonly #webSocket: StandardWebSocket & WsExtras;
   #bufferedAmount = 0;
 
   constructor(webSocket: StandardWebSocket) {
@@ -32,7 +39,10 @@ export class ForeignSocket implements StandardWebSocket {
 
   /** Keeps its last value once the socket is no longer open, because a broken connection discards its buffer. */
   get bufferedAmount(): number {
-    if (this.readyState === OPEN) this.#bufferedAmount = this.#webSocket.bufferedAmount;
+    if (this.readyState !== OPEN) return this.#bufferedAmount;
+    // After a failed write, the ws package discards messages, but reports an open socket until the turn ends.
+    const tcp = this.#webSocket._socket;
+    this.#bufferedAmount = tcp?.errored || tcp?.destroyed ? Infinity : this.#webSocket.bufferedAmount;
     return this.#bufferedAmount;
   }
 

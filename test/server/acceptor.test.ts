@@ -69,6 +69,16 @@ test("acceptor() does not report a message as delivered when a TCP reset discard
   expect((await outcomes).get("alice")).toBe("closed");
 });
 
+test("acceptor() stops reporting messages as delivered as soon as a write to the client fails", async () => {
+  const { cluster, client } = await accepted({});
+  await cluster.routeText("alice", "hello");
+  client.destroy();
+  let delivered = 0;
+  // The loop does not yield to the event loop, so the socket cannot emit its error.
+  while (delivered < 1_000 && await cluster.routeText("alice", "x".repeat(50_000))) delivered++;
+  expect(delivered).toBeLessThan(1_000);
+});
+
 test("acceptor() does not report non-ASCII text as delivered while it waits in the socket", async () => {
   const { cluster, client, socket } = await accepted({});
   const text = "語".repeat(3_000);
