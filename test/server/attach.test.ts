@@ -122,6 +122,18 @@ describe("a server of node:http", () => {
     await until("the drain is reported", () => isDrained);
   });
 
+  test("attach() does not count a batch as sent if its write fails", async () => {
+    const client = await rawClient(await attached());
+    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
+    sink.send("unread data make the client reset the connection");
+    await new Promise<void>((resolve) => process.nextTick(resolve));
+    client.destroy();
+    // The batch is larger than the kernel's buffers. Closing writes it before the server knows that the client is gone.
+    for (let count = 0; count < 3_000; count++) sink.send("x".repeat(5_000));
+    sink.close(4000, "");
+    expect(sink.bufferedBytes).toBeGreaterThan(0);
+  });
+
   test("attach() does not keep pinging a slow client whose pongs wait behind an upload", async () => {
     const client = await rawClient(await attached());
     const sink = cluster.connections.get("alice")?.sink as ConnectionSink;

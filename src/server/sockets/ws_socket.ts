@@ -35,6 +35,8 @@ export abstract class WsSocket implements RawSocket {
   }
 
   get bufferedBytes(): number {
+    // A failed write discards the buffer. Those bytes must not count as sent.
+    if (this.tcp.errored) return Infinity;
     return this.webSocket.bufferedAmount + (this.#fragments?.bytes ?? 0);
   }
 
