@@ -4,7 +4,10 @@
  * that throw or silently drop a message, shared buffers, and what counts as buffered.
  */
 export interface Socket {
-  /** How many bytes were given to `send()` but have not been passed to the kernel yet. */
+  /**
+   * How many bytes were given to `send()` but have not been passed to the kernel yet. A server's socket may report
+   * Infinity once the connection is ending and the number is unknown.
+   */
   readonly bufferedBytes: number;
   /**
    * Whether the server holds back the client's messages for now, because the client has sent too much or the node

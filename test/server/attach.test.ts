@@ -134,6 +134,16 @@ describe("a server of node:http", () => {
     expect(sink.bufferedBytes).toBeGreaterThan(0);
   });
 
+  test("attach() does not count buffered messages as sent when the client's close frame arrives", async () => {
+    const client = await rawClient(await attached());
+    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
+    client.pause();
+    for (let count = 0; count < 150; count++) sink.send("x".repeat(100_000));
+    client.sendClose(1000);
+    await until("the socket is closing", () => !sink.send(""));
+    expect(sink.bufferedBytes).toBeGreaterThan(1_000_000);
+  });
+
   test("attach() does not keep pinging a slow client whose pongs wait behind an upload", async () => {
     const client = await rawClient(await attached());
     const sink = cluster.connections.get("alice")?.sink as ConnectionSink;

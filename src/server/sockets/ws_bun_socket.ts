@@ -21,11 +21,11 @@ export class BunWsSocket extends WsSocket {
   #awaitsPong = false;
 
   override get bufferedBytes(): number {
-    return super.bufferedBytes + this.#heldBytes;
+    // Bun reports an empty buffer for a closing socket, even if bytes are unsent.
+    return this.isOpen ? super.bufferedBytes + this.#heldBytes : Infinity;
   }
 
   override uncork(): void {
-    // If the socket has closed, the messages stay in `bufferedBytes`, so that they are not reported as sent.
     if (this.#held.length === 0 || !this.isOpen) return;
     const { webSocket } = this;
     const sendHeld = (): void => {
