@@ -103,8 +103,9 @@ test("a slow client does not get the bytes that the application writes into an a
   expect(client.frames[0]?.payload.includes(9)).toBe(false);
 });
 
-test("acceptor() does not report a batch as delivered if the application closes the socket first", async () => {
-  await using cluster = createCluster({ nodeId: "a", dev: true, logger: silentLogger });
+/** Like `accepted()`, but with the WebSocket server of the runtime. */
+async function acceptedNatively() {
+  const cluster = createCluster({ nodeId: "a", dev: true, logger: silentLogger });
   await cluster.start();
   const accept = acceptor(cluster);
   const opened = Promise.withResolvers<Parameters<typeof accept>[0]>();
@@ -116,9 +117,28 @@ test("acceptor() does not report a batch as delivered if the application closes 
     },
   });
   const client = await RawClient.connect(server.port, "/");
-  ends.push(() => server.close(), () => client.destroy());
+  ends.push(() => server.close(), () => cluster.shutdown({ force: true }), () => client.destroy());
   const socket = await opened.promise;
   await until("the client is registered", () => cluster.getConnectionNodeId("alice") === "a");
+  return { cluster, client, socket };
+}
+
+test(
+  "acceptor() does not report a buffered message as delivered if the application closes the socket",
+  async () => {
+    const { cluster, client, socket } = await acceptedNatively();
+    client.pause();
+    void cluster.routeText("alice", "the next message is batched");
+    const isDelivered = cluster.routeText("alice", "x".repeat(15_000_000));
+    socket.close(1000, "");
+    client.destroy();
+    expect(await isDelivered).toBe(false);
+  },
+  30_000,
+);
+
+test("acceptor() does not report a batch as delivered if the application closes the socket first", async () => {
+  const { cluster, client, socket } = await acceptedNatively();
   const sent = ["one", "two", "three"].map((text) => cluster.routeText("alice", text));
   socket.close(1000, "");
   await until("the client is closed", () => client.closeFrame() !== undefined);

@@ -200,7 +200,8 @@ class BunSocket implements RawSocket {
   }
 
   get bufferedBytes(): number {
-    return this.#watchBuffer() + this.#heldBytes;
+    // Bun reports an empty buffer for a closing socket, even if bytes are unsent.
+    return this.#ws.readyState === WebSocket.OPEN ? this.#watchBuffer() + this.#heldBytes : Infinity;
   }
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
