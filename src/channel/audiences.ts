@@ -141,11 +141,14 @@ export class Audiences {
   }
 
   /**
-   * Whether this node has reached `nodeSubscriptionsMax`. Disconnected members count during their grace period,
-   * because clients could otherwise fill the memory by reconnecting.
+   * Whether this node has reached `nodeSubscriptionsMax`. Members in their grace period count, because clients
+   * could otherwise fill the memory by reconnecting. The first `nodeSubscriptionsMax` of them are exempt, so that
+   * all clients of a full node can reconnect at once.
    */
   get isFull(): boolean {
-    return this.#weight + this.#presence.disconnectedWeight >= this.#options.nodeSubscriptionsMax;
+    const { nodeSubscriptionsMax } = this.#options;
+    const excess = Math.max(this.#presence.disconnectedWeight - nodeSubscriptionsMax, 0);
+    return this.#weight + excess >= nodeSubscriptionsMax;
   }
 
   /** Must be called once this node has joined the cluster. */

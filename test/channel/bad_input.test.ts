@@ -223,9 +223,9 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a disconnected member counts towards nodeSubscriptionsMax of its node until it returns or leaves", async () => {
+  test("twice nodeSubscriptionsMax disconnected members fill their node until they return or leave", async () => {
     const sim = new SimCluster(3);
-    const options = { nodeSubscriptionsMax: 2, channels: { room: { presence: true, leaveDelayMs: 5_000 } } };
+    const options = { nodeSubscriptionsMax: 1, channels: { room: { presence: true, leaveDelayMs: 5_000 } } };
     const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
     await sim.whole();
     const fullAfterVisit = async (userId: string, tabs: string[]): Promise<boolean[]> => {
@@ -242,6 +242,25 @@ describe("a client", () => {
     expect(await fullAfterVisit("eve", ["4"])).toEqual([true, false]);
     await sim.clock.advance(5_000);
     expect(await fullAfterVisit("bob", ["5"])).toEqual([false, false]);
+    await sim.stop();
+  });
+
+  test("a client that reconnects to a full node gets all its channels back", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a", {
+      nodeSubscriptionsMax: 20,
+      channels: { "*": { presence: true } },
+    });
+    for (const id of ["first", "second"]) {
+      const sink = new FakeSink(sim.clock);
+      cluster.registerConnection(id, { userId: "ann" }, sink);
+      const client = new ClientChannels(cluster.serving, undefined, id, sink, copyIdentity({}));
+      for (let index = 0; index < 20; index++) {
+        const frame = request(TOPIC.subscribe, JSON.stringify({ channel: `${index}` }));
+        expect(await sim.settle(codeOf(client.answer(frame)))).toBe("resolved");
+      }
+      cluster.unregisterConnection(id);
+    }
     await sim.stop();
   });
 

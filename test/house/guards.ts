@@ -893,11 +893,10 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "reconnecting clients fill a node's memory with disconnected members",
     file: "src/channel/audiences.ts",
-    guard: "this.#weight + this.#presence.disconnectedWeight",
+    guard: "this.#weight + excess",
     instead: "this.#weight",
     testFile: "test/channel/bad_input.test.ts",
-    testName:
-      "a disconnected member counts towards nodeSubscriptionsMax of its node until it returns or leaves",
+    testName: "twice nodeSubscriptionsMax disconnected members fill their node until they return or leave",
   },
   {
     harm: "many connections fill a node's memory with subscriptions",
