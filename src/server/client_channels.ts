@@ -39,6 +39,8 @@ const OWN_CHANNELS = 16;
 interface Wish {
   /** Whether the client wants to know who joins and leaves. */
   presence: boolean;
+  /** Whether a full node refuses the subscription, because the client already had `OWN_CHANNELS` when it asked. */
+  isExtra: boolean;
   /** How many times the client has asked to subscribe. */
   requests: number;
   /**
@@ -210,15 +212,23 @@ export class ClientChannels {
    * node refuses with the same code as an overloaded one: see `#counted()`.
    */
   #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
-    if (this.#serving.channels.isFull && this.#isExtra(channel)) {
-      const why = "the node has too many subscriptions (nodeSubscriptionsMax)";
-      this.#serving.countRejection("too-many");
-      this.#serving.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
-      const message = `cannot ${VERBS.subscribe} ${shown(channel)}: ${why}; try again later`;
-      return Promise.reject(new FlotillaError("handler-failed", message));
-    }
+    const isExtra = this.#isExtra(channel);
+    if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuseAsFull(channel));
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
-    return this.#counted(length, () => this.subscribe(channel, presence), () => this.#unsubscribe(channel));
+    return this.#counted(
+      length,
+      () => this.subscribe(channel, presence, isExtra),
+      () => this.#unsubscribe(channel),
+    );
+  }
+
+  /** Logs that this node is full, and returns the error to send to the client. */
+  #refuseAsFull(channel: string): FlotillaError {
+    const why = "the node has too many subscriptions (nodeSubscriptionsMax)";
+    this.#serving.countRejection("too-many");
+    this.#serving.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
+    const message = `cannot ${VERBS.subscribe} ${shown(channel)}: ${why}; try again later`;
+    return new FlotillaError("handler-failed", message);
   }
 
   /** Whether subscribing to `channel` would add a subscription beyond the client's `OWN_CHANNELS`. */
@@ -288,13 +298,14 @@ export class ClientChannels {
 
   /**
    * Subscribes the client to `channel` if the client is authorized. If the most recent call for a channel
-   * fails, the client also loses its existing subscription to that channel.
+   * fails, the client also loses its existing subscription to that channel. For `isExtra`, see `Wish`.
    */
-  async subscribe(channel: string, presence = false): Promise<void> {
+  async subscribe(channel: string, presence = false, isExtra = false): Promise<void> {
     // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
     const request = ++wish.requests;
+    wish.isExtra ||= isExtra;
     // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel.
     // The `presence` permission is therefore checked even if a later request does not ask for presence.
     wish.presence ||= presence;
@@ -311,7 +322,7 @@ export class ClientChannels {
   }
 
   #wishFor(channel: string): Wish {
-    const wish = this.#subscribed.get(channel) ?? { presence: false, requests: 0 };
+    const wish = this.#subscribed.get(channel) ?? { presence: false, isExtra: false, requests: 0 };
     this.#subscribed.set(channel, wish);
     return wish;
   }
@@ -336,6 +347,10 @@ export class ClientChannels {
     if (!this.#isWanted(channel, wish)) return;
     const info = newInfoOf(wish);
     const { channels } = this.#serving;
+    // The node may have become full while `authorize` was deciding.
+    if (wish.isExtra && channels.isFull && !channels.isSubscribed(this.#connectionId, channel)) {
+      throw this.#refuseAsFull(channel);
+    }
     const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
     wish.applied = wish.grant;
     // The channels of a client's first identity are not counted as requests, so they need no exemption.
@@ -383,6 +398,8 @@ export class ClientChannels {
     }
     for (const channel of this.#rights.renew(identity, removed)) {
       if (!this.#subscribed.has(channel)) added.push([channel, this.#wishFor(channel)]);
+      // A full node never refuses the channels of an identity.
+      this.#wishFor(channel).isExtra = false;
     }
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.

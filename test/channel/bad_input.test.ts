@@ -204,6 +204,26 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("subscribe requests that wait for authorize cannot exceed nodeSubscriptionsMax", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
+    const decision = Promise.withResolvers<boolean>();
+    const granted = ["eve", "alice"].map(async (id) => {
+      const client = clientOf(node, id, () => decision.promise);
+      const names = Array.from({ length: 100 }, (_, index) => `${index}`);
+      // Asks twice, because a repeated request must not bypass the limit.
+      const frames = [...names, ...names].map((channel) =>
+        request(TOPIC.subscribe, JSON.stringify({ channel }))
+      );
+      const codes = await Promise.all(frames.map((frame) => codeOf(client.answer(frame))));
+      expect(new Set(codes)).toEqual(new Set(["resolved", "handler-failed"]));
+      return names.filter((name) => node.cluster.serving.channels.isSubscribed(id, name)).length;
+    });
+    decision.resolve(true);
+    expect(await sim.settle(Promise.all(granted))).toEqual([20, 16]);
+    await sim.stop();
+  });
+
   test("a subscription with a long info counts several times towards nodeSubscriptionsMax", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { nodeSubscriptionsMax: 2 });

@@ -901,10 +901,18 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "many connections fill a node's memory with subscriptions",
     file: "src/server/client_channels.ts",
-    guard: "if (this.#serving.channels.isFull && this.#isExtra(channel)) {",
-    instead: 'if (this.#isExtra(channel) && channel === "") {',
+    guard: "const isExtra = this.#isExtra(channel);",
+    instead: 'const isExtra = this.#isExtra(channel) && channel === "";',
     testFile: "test/channel/bad_input.test.ts",
     testName: "a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels",
+  },
+  {
+    harm: "clients exceed nodeSubscriptionsMax while authorize is slow",
+    file: "src/server/client_channels.ts",
+    guard: "wish.isExtra ||= isExtra;",
+    instead: "wish.isExtra &&= isExtra;",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "subscribe requests that wait for authorize cannot exceed nodeSubscriptionsMax",
   },
   {
     harm: "the death of a node blocks the others, if a `leave` listener calls members()",
