@@ -422,7 +422,7 @@ class Client implements ConnectionSink {
     // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
     // Neither are the replies to `subscribe` and `unsubscribe`, because the SDK never repeats these requests.
     const frame = isMemberList || request.topic === TOPIC.subscribe || request.topic === TOPIC.unsubscribe
-      ? this.#answer(request).then((data) => encodeReply(request.number, data))
+      ? replyFrame(request.number, this.#answer(request))
       : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
     // A shutdown must wait for the handler even if the client disconnects before the reply.
     this.#cluster.serving.handling(frame);
@@ -502,6 +502,11 @@ class Client implements ConnectionSink {
     });
     this.#socket.close(CLOSE.internal, "a handler failed");
   }
+}
+
+/** Encodes the reply once it is ready. A closure in `Client.#request()` would keep the whole request in memory. */
+function replyFrame(number: number, answer: Promise<string | Uint8Array | FlotillaError>): Promise<Bytes> {
+  return answer.then((data) => encodeReply(number, data));
 }
 
 /**

@@ -4,14 +4,14 @@ import type { Clock } from "../lib/clock.ts";
 export const DECISION_MS_MAX = 10_000;
 
 /** Resolves with the result of `decide()`. Rejects if `decide()` throws or exceeds `DECISION_MS_MAX`. */
-export async function withDeadline<Answer>(
+export function withDeadline<Answer>(
   clock: Pick<Clock, "timer">,
   decide: () => Answer | Promise<Answer>,
 ): Promise<Answer> {
-  return await new Promise((resolve, reject) => {
+  return new Promise((resolve, reject) => {
     const deadline = clock.timer(DECISION_MS_MAX, () => {
       reject(new Error(`no answer within ${DECISION_MS_MAX} ms`));
     });
-    Promise.resolve().then(decide).then(resolve, reject).finally(() => deadline.cancel());
+    Promise.resolve().then(decide).then(resolve, reject).then(() => deadline.cancel());
   });
 }
