@@ -147,7 +147,9 @@ export class WsPath implements Path {
   send(data: string | Bytes): void {
     if (!this.#open) return;
     const limit = this.#proven ? QUEUE_BYTES_MAX : UNPROVEN_QUEUE_BYTES_MAX;
-    if (this.#socket.bufferedBytes > limit) {
+    const { bufferedBytes } = this.#socket;
+    // A broken socket reports Infinity until its close event.
+    if (bufferedBytes > limit && bufferedBytes < Infinity) {
       return this.refuse("stalled", `the peer left more than ${limit} bytes unread`);
     }
     this.#socket.send(data);

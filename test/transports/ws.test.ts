@@ -310,6 +310,29 @@ describe("WsTransport", () => {
     expect(a.lines.at(-1)).toBe("b: last");
   });
 
+  test("a peer counts as stalled if its socket is full, but not if its socket has broken", async () => {
+    const cluster = new WsCluster();
+    const b = await cluster.node("b");
+    let bufferedBytes = 0;
+    cluster.network.listen(origin("b"), (socket) =>
+      b.transport.accept({
+        get bufferedBytes() {
+          return bufferedBytes;
+        },
+        send: (data) => socket.send(data),
+        close: () => socket.terminate(),
+        terminate: () => socket.terminate(),
+      }, { address: "192.0.2.1:1", private: false, sameHost: false }));
+    const a = await cluster.node("a", [{ url: origin("b") }]);
+    await cluster.clock.runUntil(() => a.joined("b") && b.joined("a"), 5_000);
+    const stalledAt = (bytes: number): number => {
+      bufferedBytes = bytes;
+      b.transport.send("a", utf8("hello"));
+      return b.transport.counters().stalled;
+    };
+    expect([stalledAt(Infinity), stalledAt(1e9)]).toEqual([0, 1]);
+  });
+
   test("two WsTransports that stop at the same time do not wait for a timeout", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("b") }]);
