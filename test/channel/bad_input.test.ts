@@ -917,7 +917,15 @@ describe("a node on which too many channel requests wait", () => {
   });
 
   test("clientBytesMax limits the granted subscriptions that wait for a crashed peer", async () => {
-    expect(await refusalsAfterCrash(200_000, names(65))).toBeGreaterThan(0);
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 200_000, clientBytesMax: 130_000_000 });
+    const { requestLoad } = node.cluster.serving.channels;
+    const unconfirmed = new Promise<void>(() => {});
+    let granted = 0;
+    for (; requestLoad.take(1, granted); granted++) requestLoad.exemptUntil(unconfirmed);
+    // 20,000, and one more for each 13 KB.
+    expect(granted).toBe(30_000);
+    await sim.stop();
   });
 
   test("a long publication counts as several requests", async () => {
