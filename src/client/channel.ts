@@ -194,7 +194,7 @@ export class Channel implements ClientChannel {
     try {
       // Waits as long as the connection lasts. The node always replies, but may be throttling this client.
       await this.#ask(TOPIC.subscribe, request, { timeoutMs: TIMER_MS_MAX }, true);
-      // When a newer request fails, the node also ends the subscription of this request.
+      // Ignores this reply if a newer request has failed, because that failure has unsubscribed the client.
       if (this.#wanted !== wanted || number < this.#lastFailed) return;
       wanted.resolve();
       wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);

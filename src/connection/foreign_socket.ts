@@ -11,7 +11,7 @@ export type Listening = Parameters<StandardWebSocket["addEventListener"]>;
 
 /** What the ws package adds to a standard WebSocket. */
 interface WsExtras {
-  /** Other sockets ignore `options`. */
+  /** Only the ws package reads `options`. A standard WebSocket ignores this argument. */
   send(data: string | Bytes, options: typeof UNCOMPRESSED): void;
   /** The TCP socket. This property is undocumented. */
   readonly _socket?: { readonly errored: Error | null; readonly destroyed: boolean };

@@ -8,7 +8,7 @@ export function utf8(text: string): Bytes {
   return encoder.encode(text);
 }
 
-/** The text that was encoded last in this turn of the event loop. */
+/** Caches the latest result of `sharedUtf8()`. A microtask clears the cache. */
 let latest: { readonly text: string; readonly bytes: Bytes } | undefined;
 
 /** Encodes a text once for all sockets that get it in a row. Do not modify the result. */

@@ -4,7 +4,7 @@
  */
 import { Encoder } from "./vendor/cbor_x.mjs";
 
-/** After a longer value, the encoder drops its buffer. That buffer is several times as large, and never shrinks. */
+/** The encoder's buffer never shrinks, so it is replaced after encoding a value above this size. */
 const LONG_VALUE_BYTES = 2 * 1_048_576;
 const INITIAL_BUFFER_BYTES = 8_192;
 

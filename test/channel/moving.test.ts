@@ -134,7 +134,7 @@ test("a restarted node does not publish a message again if the client's retry is
   expect(heard).toEqual(["hi"]);
 });
 
-test("requests to subscribe and unsubscribe take no memory in the cache of replies", async () => {
+test("a node does not cache its replies to subscribe and unsubscribe requests", async () => {
   const sim = new SimCluster(1);
   const { cluster } = await sim.node("a");
   const client = openClient(cluster, "ann", { isSdk: true });

@@ -108,10 +108,9 @@ describe("a server of node:http", () => {
     await until("all messages have arrived", () => client.frames.length === total);
   });
 
-  test("attach() reports a drain for the short message that has filled the kernel's buffer", async () => {
-    const client = await rawClient(await attached());
+  /** Fills the kernel's buffer, lets the client read again, and waits for the drain event. */
+  async function fillAndDrain(client: RawClient, sink: ConnectionSink): Promise<void> {
     client.pause();
-    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
     do {
       sink.send("x".repeat(8_000));
       await new Promise((resolve) => setImmediate(resolve));
@@ -120,6 +119,12 @@ describe("a server of node:http", () => {
     sink.onDrain = () => isDrained = sink.bufferedBytes === 0;
     client.resume();
     await until("the drain is reported", () => isDrained);
+  }
+
+  test("attach() reports a drain for the short message that has filled the kernel's buffer", async () => {
+    const client = await rawClient(await attached());
+    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
+    await fillAndDrain(client, sink);
   });
 
   test("attach() does not count a batch as sent if its write fails", async () => {
@@ -148,15 +153,7 @@ describe("a server of node:http", () => {
     const client = await rawClient(await attached());
     const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
     for (let round = 0; round < 4; round++) {
-      client.pause();
-      do {
-        sink.send("x".repeat(8_000));
-        await new Promise((resolve) => setImmediate(resolve));
-      } while (sink.bufferedBytes === 0);
-      let isDrained = false;
-      sink.onDrain = () => isDrained = sink.bufferedBytes === 0;
-      client.resume();
-      await until("the drain is reported", () => isDrained);
+      await fillAndDrain(client, sink);
     }
     sink.close(4000, "");
     await until("the client has read everything", () => client.closeFrame() !== undefined);

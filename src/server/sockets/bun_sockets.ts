@@ -160,9 +160,9 @@ function heard(ws: BunWebSocket): boolean {
 }
 
 const { process: runtime } = globalThis as { process?: { nextTick(callback: () => void): void } };
-/** A microtask would end a batch at each `await`. */
+/** Flushes with `nextTick`, because a microtask would end the batch at each `await`. */
 const turnCorks = new Corks((end) => runtime?.nextTick(end));
-/** For the application's own sockets, which it may close as soon as it has awaited a publication. */
+/** Flushes in a microtask, because the application may close its own socket right after `await publish()`. */
 const microtaskCorks = new Corks(queueMicrotask);
 
 /**
