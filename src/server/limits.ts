@@ -1,4 +1,5 @@
 import { given } from "../lib/given.ts";
+import { memoryBytes } from "../lib/memory.ts";
 import { checkOptions, type OptionRules, whole } from "../lib/option_rules.ts";
 
 /**
@@ -52,6 +53,12 @@ export interface ServerLimits {
    * `heartbeatTimeoutMs`. Where this limit has no effect, the whole message must arrive within that time.
    */
   readonly unfinishedBytes?: number | false | undefined;
+  /**
+   * The memory limit for received messages that wait because the event loop is busy, in bytes. Above this
+   * limit, the server handles messages immediately. If too many asynchronous handlers are pending as well, it
+   * closes clients that send bursts with 1008. Default: a sixteenth of the memory, but at most 128 MiB.
+   */
+  readonly backlogBytes?: number | false | undefined;
 }
 
 /** ServerLimits with all defaults applied. A limit that was switched off is Infinity. */
@@ -63,6 +70,7 @@ export interface ResolvedLimits {
   readonly bytesPerSecond: number;
   readonly messageBytes: number;
   readonly unfinishedBytes: number;
+  readonly backlogBytes: number;
 }
 
 /** The longest message that Deno's own WebSocket client can receive. */
@@ -76,6 +84,7 @@ const DEFAULTS: ResolvedLimits = {
   bytesPerSecond: 16 * 1_048_576,
   messageBytes: 1_048_576,
   unfinishedBytes: 128 * 1_048_576,
+  backlogBytes: Math.min(Math.floor(memoryBytes() / 16), 128 * 1_048_576),
 };
 
 const wholeNumber = whole(1, Number.MAX_SAFE_INTEGER);
@@ -92,6 +101,7 @@ const RULES: OptionRules<ServerLimits> = {
   bytesPerSecond: LIMIT,
   messageBytes: [whole(1, MESSAGE_BYTES_LIMIT), `a whole number from 1 to ${MESSAGE_BYTES_LIMIT}`],
   unfinishedBytes: LIMIT,
+  backlogBytes: LIMIT,
 };
 
 /**

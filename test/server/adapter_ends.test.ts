@@ -277,7 +277,13 @@ test("the server keeps sending pongs to a throttled SDK client, and does not ter
 });
 
 /** Opens a socket that can pause, and that records the length of each message that it handles. */
-function pacedSocket(clock: Clock, lengths: number[]): { socket: ServerSocket; pace: Pace } {
+function pacedSocket(
+  clock: Clock,
+  lengths: number[],
+  pace = new Pace(clock, resolveLimits({ backlogBytes: 134_217_728 })),
+  handled?: Promise<void>,
+): { socket: ServerSocket; pace: Pace; closes: number[] } {
+  const closes: number[] = [];
   const nothing = (): void => {};
   const raw: RawSocket = {
     bufferedBytes: 0,
@@ -288,12 +294,17 @@ function pacedSocket(clock: Clock, lengths: number[]): { socket: ServerSocket; p
     pause: () => true,
     resume: nothing,
   };
-  const pace = new Pace(clock, resolveLimits());
-  const events = { ...NO_EVENTS, message: ({ length }: string | Uint8Array) => void lengths.push(length) };
+  const events = {
+    message({ length }: string | Uint8Array) {
+      lengths.push(length);
+      return handled;
+    },
+    close: (code: number) => void closes.push(code),
+  };
   const upgrade = { open: () => events, messageBytesMax: 2_000_000, visit: undefined };
   const socket = new ServerSocket(raw, upgrade, { clock, logger: silentLogger }, pace, nothing);
   socket.start();
-  return { socket, pace };
+  return { socket, pace, closes };
 }
 
 test("messages wait for a later turn once about 1,000 have arrived without a pause for microtasks", async () => {
@@ -339,7 +350,7 @@ test("the close timeout does not discard the backlog of a socket that has alread
   expect(lengths.length).toBe(170_000);
 });
 
-test("a socket handles its backlog immediately and in order when the backlog would exceed 128 MiB", () => {
+test("a socket handles its backlog immediately and in order when the backlog would exceed its limit", () => {
   const lengths: number[] = [];
   // Each message takes a second, and no timer fires.
   const clock = Object.assign(new SimClock().view(), { now: () => lengths.length * 1_000 });
@@ -350,6 +361,36 @@ test("a socket handles its backlog immediately and in order when the backlog wou
   expect(lengths.length).toBe(127);
   socket.received(bytes.subarray(0, sent.at(-1)));
   expect([lengths, pace.backlogMemory.used]).toEqual([sent, 0]);
+});
+
+describe("a full backlog", () => {
+  /** Lets 100 clients send 200 messages each, and one more client 16, before any microtask runs. */
+  async function flood(
+    handled?: Promise<void>,
+  ): Promise<{ started: number; closes: number[][]; pace: Pace }> {
+    const clock = new SimClock();
+    const pace = new Pace(clock, resolveLimits({ backlogBytes: 2_097_152 }));
+    const lengths: number[] = [];
+    const closes = [...Array<number>(100).fill(200), 16].map((messages) => {
+      const client = pacedSocket(clock, lengths, pace, handled);
+      for (let count = 0; count < messages; count++) client.socket.received("x".repeat(800));
+      return client.closes;
+    });
+    const started = lengths.length;
+    await clock.advance(100);
+    return { started, closes, pace };
+  }
+
+  test("clients that send bursts are closed before their asynchronous handlers fill the heap", async () => {
+    const { started, closes, pace } = await flood(Promise.resolve());
+    expect(started).toBeLessThan(3_000);
+    expect(closes.slice(-2)).toEqual([[1008], []]);
+    expect([pace.backlogMemory.used, pace.unhandledMessages]).toEqual([0, 0]);
+  });
+
+  test("no client is closed if the handlers are synchronous", async () => {
+    expect((await flood()).closes.flat()).toEqual([]);
+  });
 });
 
 describe("handlers that fail", () => {

@@ -28,8 +28,8 @@ const UNTIMED_MESSAGES_MAX = 1_024;
 const SLICE_MS = 100;
 /** The pause between two time slices, in ms. Without a pause, Deno rarely reads its sockets: see `serverClock`. */
 const PAUSE_MS = 2;
-/** The maximum memory for the messages of all clients that wait for a later turn, in bytes. */
-const BACKLOG_BYTES_MAX = 134_217_728;
+/** The approximate memory of a pending asynchronous handler, in bytes. */
+const HANDLER_BYTES = 2_048;
 
 /**
  * The per-client rate limits of a listener. They are lowered while the event loop is overloaded, so that
@@ -37,7 +37,9 @@ const BACKLOG_BYTES_MAX = 134_217_728;
  */
 export class Pace {
   /** The memory budget for messages that wait for a later turn. */
-  readonly backlogMemory: ByteBudget = new ByteBudget(BACKLOG_BYTES_MAX);
+  readonly backlogMemory: ByteBudget;
+  /** The number of messages of all clients whose asynchronous handlers have not finished. */
+  unhandledMessages = 0;
   readonly #clock: Clock;
   readonly #limits: ResolvedLimits;
   #share = 1;
@@ -60,6 +62,12 @@ export class Pace {
   constructor(clock: Clock, limits: ResolvedLimits) {
     this.#clock = clock;
     this.#limits = limits;
+    this.backlogMemory = new ByteBudget(limits.backlogBytes);
+  }
+
+  /** Whether the pending handlers take more memory than a full backlog. */
+  get hasTooManyHandlers(): boolean {
+    return this.unhandledMessages * HANDLER_BYTES > this.backlogMemory.bytesMax;
   }
 
   get messagesPerMs(): number {

@@ -28,6 +28,9 @@ const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
 const UNHANDLED_OVERHEAD_BYTES = 1_024;
 /** The memory that a message in a `Backlog` takes in addition to its length, in bytes. */
 const BACKLOG_OVERHEAD_BYTES = 200;
+/** A client with fewer waiting or unhandled messages is never closed because the backlog is full. */
+const BURST_MESSAGES = 16;
+const TOO_MANY_WAITING = "too many messages are waiting for the server";
 /** How many pings a client may send while its send buffer is never empty. Their pongs take up to 1 MiB. */
 const BUFFERED_PONGS_MAX = 8_192;
 /**
@@ -106,6 +109,7 @@ export class ServerSocket implements Socket {
    * is throttled.
    */
   #rest: Timer | undefined;
+  #unhandledMessages = 0;
   #unhandledBytes = 0;
   /** Undefined if no message waits. Reading is paused while messages wait. */
   #backlog: Backlog | undefined;
@@ -259,20 +263,18 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return;
     this.#silentChecks = 0;
     if (this.#heartbeat !== undefined) this.#allowance?.received(typeof data !== "string" && isLong(data));
-    if (this.#postpone(data)) return;
-    this.#handleBacklog(Infinity);
-    if (this.#state === "open") this.#handleMessage(data);
+    const pace = this.#pace;
+    if (pace !== undefined && (this.#backlog !== undefined || pace.isTurnOver())) this.#postpone(data, pace);
+    else this.#handleMessage(data);
   }
 
-  /** Adds a message to the backlog if the message should wait, and can. Returns whether it was added. */
-  #postpone(data: string | Bytes): boolean {
-    const pace = this.#pace;
-    if (pace === undefined || (this.#backlog === undefined && !pace.isTurnOver())) return false;
+  /** Adds a message to the backlog, if that is possible. */
+  #postpone(data: string | Bytes, pace: Pace): void {
     const bytes = data.length + BACKLOG_OVERHEAD_BYTES;
-    if (!pace.backlogMemory.fits(bytes)) return false;
+    if (!pace.backlogMemory.fits(bytes)) return this.#overflow(data, pace);
     if (this.#backlog === undefined) {
       // If the runtime cannot stop reading, one client could fill the whole budget.
-      if (!this.#raw.pause()) return false;
+      if (!this.#raw.pause()) return this.#handleMessage(data);
       this.#backlog = { messages: new Deque(), bytes: 0 };
       this.#pauseOrResume();
       pace.later(() => this.#handleBacklog(STEP_MESSAGES));
@@ -280,7 +282,17 @@ export class ServerSocket implements Socket {
     pace.backlogMemory.add(bytes);
     this.#backlog.bytes += bytes;
     this.#backlog.messages.pushBack(data);
-    return true;
+  }
+
+  /**
+   * Handles a message for which the backlog has no room. That frees the message's memory, unless the handler is
+   * asynchronous. Deno runs no microtask until it has read all sockets, so such handlers could fill the heap.
+   */
+  #overflow(data: string | Bytes, pace: Pace): void {
+    const isBurst = this.#unhandledMessages + (this.#backlog?.messages.size ?? 0) >= BURST_MESSAGES;
+    if (isBurst && pace.hasTooManyHandlers) return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
+    this.#handleBacklog(Infinity);
+    if (this.#state === "open") this.#handleMessage(data);
   }
 
   /** Handles up to `count` of the waiting messages, and schedules the rest. */
@@ -390,7 +402,7 @@ export class ServerSocket implements Socket {
     if (!paused) {
       if (this.#state !== "ended") this.#raw.resume();
     } else if (!this.#raw.pause() && isHandlerLate) {
-      this.close(CLOSE.unfinished, "too many messages are waiting for the server");
+      this.close(CLOSE.unfinished, TOO_MANY_WAITING);
     }
   }
 
@@ -411,14 +423,16 @@ export class ServerSocket implements Socket {
     try {
       const returned: unknown = call(this.#events);
       if (!(returned instanceof Promise)) return;
-      this.#countUnhandled(bytes);
-      returned.catch((thrown) => this.#failed(thrown)).finally(() => this.#countUnhandled(-bytes));
+      this.#countUnhandled(1, bytes);
+      returned.catch((thrown) => this.#failed(thrown)).finally(() => this.#countUnhandled(-1, -bytes));
     } catch (thrown) {
       this.#failed(thrown);
     }
   }
 
-  #countUnhandled(bytes: number): void {
+  #countUnhandled(messages: number, bytes: number): void {
+    if (this.#pace !== undefined) this.#pace.unhandledMessages += messages;
+    this.#unhandledMessages += messages;
     this.#unhandledBytes += bytes;
     this.#pauseOrResume();
   }
