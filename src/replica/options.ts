@@ -12,10 +12,10 @@ export const SNAPSHOT_PENDING_BYTES_MAX = 262_144;
  */
 export const LANE_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 4 * FRAME_BYTES_MAX;
 /**
- * The table that last filled the lane pauses its changes at this lower limit. Otherwise, a table with a long backlog
- * could always refill the lane first, and starve the other tables.
+ * A table pauses its changes at this lower limit if another table has waited longer. Otherwise, a table with a long
+ * backlog could always refill the lane first, and starve the other tables.
  */
-export const REFILL_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 2 * FRAME_BYTES_MAX;
+export const OUT_OF_TURN_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 2 * FRAME_BYTES_MAX;
 /**
  * The delay before sending the remaining changes to a peer whose lane was congested, in ms. Together with
  * `SNAPSHOT_PENDING_BYTES_MAX`, it limits a snapshot to about 50 MB a second.

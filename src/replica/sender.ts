@@ -4,14 +4,14 @@ import type { Claims } from "./claims.ts";
 import {
   FRAME_BYTES_MAX,
   LANE_PENDING_BYTES_MAX,
-  REFILL_PENDING_BYTES_MAX,
+  OUT_OF_TURN_PENDING_BYTES_MAX,
   SNAPSHOT_PENDING_BYTES_MAX,
 } from "./options.ts";
 import type { ReplicationStats } from "./stats.ts";
 import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
 
-/** For each session, the port of the table whose changes last filled the control lane. */
-const filledBy = new WeakMap<Session, number>();
+/** For each session, the senders whose changes wait for room on the control lane, longest wait first. */
+const waitingSenders = new WeakMap<Session, Set<ClaimSender>>();
 
 /**
  * Sends this node's own claims to one peer, during one session: first a snapshot in pieces, then the frames
@@ -28,6 +28,7 @@ export class ClaimSender {
   readonly #port: number;
   readonly #claims: Claims;
   readonly #stats: ReplicationStats;
+  readonly #waiting: Set<ClaimSender>;
   /** The sequence number of the last change that was sent. */
   #number = 0;
   /** The rest of the snapshot that is being sent. */
@@ -41,6 +42,8 @@ export class ClaimSender {
     this.#port = port;
     this.#claims = claims;
     this.#stats = stats;
+    this.#waiting = waitingSenders.get(session) ?? new Set();
+    waitingSenders.set(session, this.#waiting);
   }
 
   /**
@@ -62,16 +65,15 @@ export class ClaimSender {
    */
   pump(): boolean {
     const { log } = this.#claims;
-    let hasSentChanges = false;
-    const isRefill = filledBy.get(this.#session) === this.#port;
-    const pendingBytesMax = isRefill ? REFILL_PENDING_BYTES_MAX : LANE_PENDING_BYTES_MAX;
+    const [next = this] = this.#waiting;
+    const pendingBytesMax = next === this ? LANE_PENDING_BYTES_MAX : OUT_OF_TURN_PENDING_BYTES_MAX;
     while (this.#session.pendingBytes(CONTROL) < pendingBytesMax) {
+      this.#waiting.delete(this);
       if (this.#number < log.number && !this.#snapshotWanted) {
         const frame = log.after(this.#number);
         if (frame === undefined) this.#snapshotWanted = true;
         else if (this.#send(frame.bytes)) this.#number = frame.last;
         else return true;
-        hasSentChanges ||= frame !== undefined;
       } else if (this.#snapshotWanted) {
         if (!this.#begin()) return true;
       } else if (this.#snapshot !== undefined) {
@@ -81,7 +83,7 @@ export class ClaimSender {
         return true;
       }
     }
-    if (hasSentChanges) filledBy.set(this.#session, this.#port);
+    if (this.#number < log.number) this.#waiting.add(this);
     return this.#number === log.number && !this.#snapshotWanted && this.#snapshot === undefined;
   }
 

@@ -715,10 +715,10 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients that keep joining and leaving hide new users and routes from the other nodes",
     file: "src/replica/sender.ts",
-    guard: "isRefill ? REFILL_PENDING_BYTES_MAX : ",
+    guard: "if (this.#number < log.number) this.#waiting.add(this);",
     instead: "",
-    testFile: "test/channel/channels.test.ts",
-    testName: "a peer learns of a new user even while members change faster than the link can carry",
+    testFile: "test/replica/replication.test.ts",
+    testName: "three tables with a backlog take turns on a congested lane",
   },
   {
     harm: "clients block a node with many presence subscriptions that wait for the same channel",

@@ -47,3 +47,33 @@ test("a fast link carries a snapshot at 40 MB a second, so that a new node can l
   await clock.advance(50);
   expect(acknowledgedBytes).toBeGreaterThan(2_000_000);
 });
+
+test("three tables with a backlog take turns on a congested lane", async () => {
+  const clock = new SimClock();
+  let pendingBytes = 0;
+  const ports: number[] = [];
+  const session: Session = {
+    ...sessionWith("b"),
+    pendingBytes: () => pendingBytes,
+    send(_lane, port, frame) {
+      pendingBytes += frame.byteLength;
+      ports.push(port);
+      return "sent";
+    },
+  };
+  for (const port of [1, 2, 3]) {
+    const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+    pendingBytes = 0;
+    new Replication(port, claims, clock, silentLogger).up(session);
+    for (let count = 0; count < 4_000; count++) claims.put(`room:${count}`, 1, "x".repeat(1_000));
+  }
+  await clock.advance(40);
+  for (let round = 0; round < 2; round++) {
+    ports.length = 0;
+    for (let acknowledgements = 0; acknowledgements < 3; acknowledgements++) {
+      pendingBytes = 0;
+      await clock.advance(40);
+    }
+    expect([...new Set(ports)].sort()).toEqual([1, 2, 3]);
+  }
+});
