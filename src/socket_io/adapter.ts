@@ -423,8 +423,11 @@ function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
  * Replaces a room name that is an object with an empty object. Socket.IO compares such names by identity, so they
  * match no room of another server. With a name that is too deeply nested, a client could otherwise make `emit()`
  * throw, or hide from `fetchSockets()`.
+ *
+ * Also replaces `NaN` and `Infinity`, which JSON would turn into the room `null`.
  */
 function encodableName(name: string): string {
+  if (typeof name === "number" && !Number.isFinite(name)) return {} as string;
   return typeof name === "object" && name !== null ? {} as string : name;
 }
 

@@ -101,6 +101,16 @@ describe("events for clients", () => {
     expect(heard).toEqual([[], [], [1]]);
   });
 
+  test("an event for the room `NaN` or `Infinity` does not reach the room `null` on other servers", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const heard = heardBy(servers.all, "private");
+    for (const { socket } of [a, b]) socket.join(JSON.parse("null"));
+    for (const room of [NaN, Infinity]) a.io.to(room as never).emit("private", 1);
+    await settled(servers);
+    expect(heard).toEqual([[], [], []]);
+  });
+
   test("emit() does not throw if a client has chosen a deeply nested array as the name of the room", async () => {
     await using servers = await three();
     const [{ client, socket }] = servers.all;
