@@ -5,11 +5,6 @@
  * 2. The nodes elect a leader and write to the replicated state.
  * 3. The leader is killed while clients write. Another node takes over, and no write is lost.
  * 4. A node shuts down, and its clients move to the other nodes.
- *
- *     npm start                                       keeps the cluster running until Ctrl-C
- *     npm start -- --once                             exits at the end, with 0 if everything worked
- *     npm start -- --stream-mib 1024                  sends longer streams than the usual 64 MiB
- *     npm start -- --once --block deno,node           blocks the link between two nodes, to show a failure
  */
 import process from "node:process";
 import { parseArgs } from "node:util";
@@ -17,6 +12,12 @@ import { Demo, type DemoNode, RUNTIMES } from "./start_nodes.ts";
 import { Visitors } from "./start_leaving.ts";
 import { mebibytes, streamAcross } from "./start_stream.ts";
 import { Writes } from "./start_writes.ts";
+
+const USAGE = `Usage:
+  npm start                                       keeps the cluster running until Ctrl-C
+  npm start -- --once                             exits at the end, with 0 if everything worked
+  npm start -- --stream-mib 1024                  sends longer streams than the usual 64 MiB
+  npm start -- --once --block deno,node           blocks the link between two nodes, to show a failure`;
 
 /**
  * How long nodes may take to notice a killed node and forget its connections: three seconds more than the
@@ -28,13 +29,11 @@ const MEET_MS = 10_000;
 const MESSAGE_MS = 5_000;
 const VISITORS = 300;
 
-const { values } = parseArgs({
-  options: {
-    once: { type: "boolean", default: false },
-    block: { type: "string" },
-    "stream-mib": { type: "string", default: "64" },
-  },
-});
+const values = readFlags();
+if (values.help) {
+  console.log(USAGE);
+  process.exit(0);
+}
 const STREAM_BYTES = Math.ceil(Number(values["stream-mib"]) * 1_048_576);
 if (!Number.isSafeInteger(STREAM_BYTES) || STREAM_BYTES < 1) {
   console.error(`cannot start: --stream-mib must be a number above 0, not ${values["stream-mib"]}`);
@@ -69,6 +68,22 @@ try {
   }
 } finally {
   if (values.once || process.exitCode === 1) await demo.stop();
+}
+
+function readFlags() {
+  try {
+    return parseArgs({
+      options: {
+        help: { type: "boolean", short: "h" },
+        once: { type: "boolean", default: false },
+        block: { type: "string" },
+        "stream-mib": { type: "string", default: "64" },
+      },
+    }).values;
+  } catch (thrown) {
+    console.error(`cannot start: ${(thrown as Error).message}\n\n${USAGE}`);
+    process.exit(2);
+  }
 }
 
 async function show(): Promise<void> {

@@ -31,6 +31,17 @@ describe("npm start", () => {
     expect(code).toBe(1);
   }, LIMIT_MS);
 
+  test.each<[string, number]>([["--help", 0], ["--onec", 2], ["--stream-mib", 2]])(
+    "npm start -- %s lists the options without a stack trace, and exits with code %d",
+    async (flag, expected) => {
+      const { code, output } = await start(flag);
+      expect(output).toContain("npm start -- --once");
+      expect(output).not.toContain("    at ");
+      expect(code).toBe(expected);
+    },
+    LIMIT_MS,
+  );
+
   test("npm start installs the development packages even if NODE_ENV is production", async () => {
     const cwd = mkdtempSync(`${tmpdir()}/flotilla-start-`);
     using _folder = { [Symbol.dispose]: () => rmSync(cwd, { recursive: true }) };
