@@ -379,6 +379,19 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await eve.page.context().close();
   }, PATIENCE_MS);
 
+  test("a page says that it may have missed messages after it has moved to another server", async () => {
+    const port = await freePort();
+    const env = { PORTS: `${port} ${await freePort()}` };
+    const [first, second] = env.PORTS.split(" ").map((each) =>
+      startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, [each]), { env })
+    ) as [Child, Child];
+    servers.push(first, second);
+    await Promise.all([first.waitFor(/Open/), second.waitFor(/Open/)]);
+    await using lea = await signIn("lea", `http://127.0.0.1:${port}`);
+    first.signal("SIGTERM");
+    await shows(lea, "Reconnected. Some messages may be missing here, even your own.");
+  }, PATIENCE_MS);
+
   test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
