@@ -360,6 +360,17 @@ describe("sockets of other servers", () => {
     other.disconnect();
   });
 
+  test("fetchSockets() omits a socket whose data is too deeply nested, and logs a warning", async () => {
+    const warnings: unknown[] = [];
+    const logger: Logger = { ...silentLogger, warn: (message) => void warnings.push(message) };
+    await using servers = await three({ logger });
+    const [a, b, c] = servers.all;
+    b.socket.data = JSON.parse(`${"[".repeat(100_000)}${"]".repeat(100_000)}`);
+    const found = await a.io.fetchSockets();
+    expect(found.map(({ id }) => id).sort()).toEqual([a.socket.id, c.socket.id].sort());
+    expect(warnings).toContain("cannot encode a Socket.IO socket for other servers");
+  });
+
   test("a client cannot hide from fetchSockets() by sending an `auth` that is too deeply nested to encode", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b] = servers.all;
