@@ -2,7 +2,7 @@
 import net from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { encodeLong, encodePong } from "../../src/client_protocol.ts";
-import { type Clock, systemClock } from "../../src/lib/clock.ts";
+import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { resolveLimits, type ServerLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
@@ -88,6 +88,23 @@ describe.each([...ADAPTERS])("sockets with %s", (adapter) => {
     expect(client.frames.filter((frame) => frame.opcode === OPCODE.binary).length).toBe(256);
     client.destroy();
   });
+
+  test("a closed client that is still sending has more than 4 s to read its last messages", async () => {
+    // The simulated clock stands still, so only a timer of the runtime can drop the client.
+    const frozen = await AdapterFixture.start(30_000, new SimClock(), {}, adapter);
+    const { client, served } = await frozen.raw("/plain");
+    client.pause();
+    for (let index = 0; index < 100; index++) served.socket.send(new Uint8Array(10_000));
+    served.socket.close(4008, "");
+    await sleep(systemClock, 4_200);
+    client.send(OPCODE.text, "a server that has dropped the connection answers with a reset");
+    client.resume();
+    await until("the client has read everything", () => client.ended || client.closeFrame() !== undefined);
+    client.destroy();
+    await until("the close handler was called", () => served.closes.length === 1);
+    await frozen.listener.close();
+    expect(client.closeFrame()?.code).toBe(4008);
+  }, 30_000);
 
   test("a socket can be closed in its open handler, and its close handler is called later", async () => {
     const { client, served } = await fixture.raw("/closes");

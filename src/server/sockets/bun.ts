@@ -20,6 +20,12 @@ import { Upload } from "./upload.ts";
 
 /** How often to check whether requests are still pending while the listener closes, in milliseconds. */
 const POLL_MS = 5;
+/**
+ * Bun's idle timeout for WebSockets, in seconds. It never expires, because the node's pings restart it. It is set
+ * because Bun derives from it how long a closed client may keep reading: 12 to 16 s, or 0 to 4 s without a timeout.
+ */
+const IDLE_SECONDS = 900;
+
 interface BunServer extends StoppableServer, BunUpgrader {}
 
 /** A request that has matched a route. */
@@ -104,7 +110,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       websocket: bunSockets({
         closeOnBackpressureLimit: false,
         maxPayloadLength: settings.messageBytesMax,
-        idleTimeout: 0,
+        idleTimeout: settings.heartbeatTimeoutMs < IDLE_SECONDS * 1_000 ? IDLE_SECONDS : 0,
         sendPings: false,
         perMessageDeflate: false,
       }),
