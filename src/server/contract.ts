@@ -118,6 +118,7 @@ export interface ListenOptions {
    *
    * The ping may wait behind a slow download. So a client without the SDK that receives much data on a slow
    * network should send a message now and then. With `Deno.serve`, an SDK client may be silent 1.4 times as long.
+   * On Bun, a client that stops reading during a download may be silent 1.7 times as long.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */
