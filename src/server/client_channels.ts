@@ -231,10 +231,10 @@ export class ClientChannels {
     return new FlotillaError("handler-failed", message);
   }
 
-  /** Whether subscribing to `channel` would add a subscription beyond the client's `OWN_CHANNELS`. */
+  /** Whether subscribing to `channel` would add a subscription beyond `OWN_CHANNELS` and the identity's channels. */
   #isExtra(channel: string): boolean {
     return this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
-      !this.#serving.channels.isSubscribed(this.#connectionId, channel);
+      !this.#rights.isGiven(channel) && !this.#serving.channels.isSubscribed(this.#connectionId, channel);
   }
 
   async #publish(request: string | Bytes): Promise<string> {

@@ -62,6 +62,11 @@ export class ClientRights {
     this.#given = givenBy(identity);
   }
 
+  /** Whether the client's identity lists `channel`, and the application has not removed the client from it. */
+  isGiven(channel: string): boolean {
+    return this.#given.get(channel) !== undefined;
+  }
+
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     if (this.#given.has(channel)) this.#given.set(channel, undefined);

@@ -204,6 +204,24 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a full node lets a client return to a channel of its identity, unless the client was removed", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
+    const names = Array.from({ length: 25 }, (_, index) => `${index}`);
+    const identity = copyIdentity({ channels: Object.fromEntries(names.map((name) => [name, {}])) });
+    const client = new ClientChannels(node.cluster.serving, undefined, "ann", node.connect("ann"), identity);
+    const subscribe = (): Promise<string> =>
+      sim.settle(codeOf(client.answer(request(TOPIC.subscribe, JSON.stringify({ channel: "0" })))));
+    client.subscribeInitially(names, []);
+    await sim.clock.advance(1);
+    await client.answer(request(TOPIC.unsubscribe, "0"));
+    expect(await subscribe()).toBe("resolved");
+    await client.answer(request(TOPIC.unsubscribe, "0"));
+    client.removedFrom("0", "application");
+    expect(await subscribe()).toBe("handler-failed");
+    await sim.stop();
+  });
+
   test("subscribe requests that wait for authorize cannot exceed nodeSubscriptionsMax", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
