@@ -414,7 +414,7 @@ export class ClientChannels {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, "authorize failed");
+      if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, reasonOf(error));
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
     await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch((thrown) => {

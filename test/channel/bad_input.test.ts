@@ -968,13 +968,13 @@ describe("a node on which too many channel requests wait", () => {
     const { sim, client, finish } = await overloaded();
     const eve = client("eve");
     for (const name of names(400)) void eve.ask("subscribe", 1, PAYLOADS.subscribe(name));
-    const codes: number[] = [];
-    eve.sink.close = (code) => void codes.push(code);
+    const closes: string[] = [];
+    eve.sink.close = (code, reason) => void closes.push(`${code} ${reason}`);
     void eve.channels.renewed(copyIdentity({}));
     await sim.clock.advance(100);
     // The node closes the socket once and skips the remaining checks. Refusing each channel would block the
     // node.
-    expect(codes).toEqual([1011]);
+    expect(closes).toEqual([expect.stringMatching(/^1011 .*the node is overloaded/)]);
     await finish(Promise.resolve());
     await sim.stop();
   });
