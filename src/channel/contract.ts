@@ -104,6 +104,9 @@ export interface Channel {
    * identity. If `authorize` then refuses the client, the connection leaves the channel despite `add()`.
    * An `info` from `authorize` or the identity replaces the `info` of `add()` when the client first subscribes, and
    * when it renews its credentials.
+   *
+   * If `remove()` interrupts a client's `subscribe()`, the SDK unsubscribes. This also undoes an `add()` that follows
+   * within one round trip to the client. To change a member's `info`, call `add()` without `remove()`.
    */
   add(connectionId: string, options?: MemberOptions): Promise<void>;
   /**
