@@ -12,7 +12,7 @@ export const CLOSE = {
   /**
    * The node ran out of memory for partly received messages while this client was in the middle of sending a
    * message. The node also uses this code if it has queued too many of the client's messages and cannot pause
-   * the socket or has reached `limits.backlogBytes`.
+   * the socket or has no memory for them.
    */
   unfinished: 1008,
   /** A message from the client exceeded the size limit. */

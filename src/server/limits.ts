@@ -59,6 +59,13 @@ export interface ServerLimits {
    * closes clients that send bursts with 1008. Default: a sixteenth of the memory, but at most 128 MiB.
    */
   readonly backlogBytes?: number | false | undefined;
+  /**
+   * The limit for the messages and requests of all clients whose asynchronous handlers have not finished, in
+   * bytes. Each message counts as 1 KiB more than its length. Above half of this limit, the server stops reading
+   * from clients that have more than 32 KiB unhandled. At the limit, it closes such clients with 1008 if another
+   * message arrives. Default: an eighth of the memory, but at most 512 MiB.
+   */
+  readonly unhandledBytes?: number | false | undefined;
 }
 
 /** ServerLimits with all defaults applied. A limit that was switched off is Infinity. */
@@ -71,6 +78,7 @@ export interface ResolvedLimits {
   readonly messageBytes: number;
   readonly unfinishedBytes: number;
   readonly backlogBytes: number;
+  readonly unhandledBytes: number;
 }
 
 /** The longest message that Deno's own WebSocket client can receive. */
@@ -85,6 +93,7 @@ const DEFAULTS: ResolvedLimits = {
   messageBytes: 1_048_576,
   unfinishedBytes: 128 * 1_048_576,
   backlogBytes: Math.min(Math.floor(memoryBytes() / 16), 128 * 1_048_576),
+  unhandledBytes: Math.min(Math.floor(memoryBytes() / 8), 512 * 1_048_576),
 };
 
 const wholeNumber = whole(1, Number.MAX_SAFE_INTEGER);
@@ -102,6 +111,7 @@ const RULES: OptionRules<ServerLimits> = {
   messageBytes: [whole(1, MESSAGE_BYTES_LIMIT), `a whole number from 1 to ${MESSAGE_BYTES_LIMIT}`],
   unfinishedBytes: LIMIT,
   backlogBytes: LIMIT,
+  unhandledBytes: LIMIT,
 };
 
 /**

@@ -410,6 +410,45 @@ describe("a full backlog", () => {
   });
 });
 
+describe("limits.unhandledBytes", () => {
+  /** Returns a function that connects a client and sends messages, each of which counts as 2 KiB. */
+  function senders(): (messages: number, handled?: Promise<void>) => ReturnType<typeof pacedSocket> {
+    const clock = new SimClock();
+    const pace = new Pace(clock, resolveLimits({ unhandledBytes: 200 * 2_048 }));
+    return (messages, handled = new Promise(() => {})) => {
+      const client = pacedSocket(clock, [], pace, handled);
+      for (let count = 0; count < messages; count++) client.socket.received("x".repeat(1_024));
+      return client;
+    };
+  }
+
+  test("clients with more than 32 KiB unhandled are paused above half of the limit", () => {
+    const send = senders();
+    expect([send(100), send(17), send(16)].map(({ socket }) => socket.isPaused)).toEqual([
+      false,
+      true,
+      false,
+    ]);
+  });
+
+  test("clients with more than 32 KiB unhandled are closed above the limit", async () => {
+    const send = senders();
+    const clients = [send(200), send(17), send(16)];
+    await Promise.resolve();
+    expect(clients.map(({ closes }) => closes)).toEqual([[], [1008], []]);
+  });
+
+  test("a paused client is resumed when the handlers of other clients have finished", async () => {
+    const send = senders();
+    send(100, Promise.resolve());
+    const { socket } = send(17);
+    expect(socket.isPaused).toBe(true);
+    await sleep(systemClock, 0);
+    socket.check();
+    expect(socket.isPaused).toBe(false);
+  });
+});
+
 describe("handlers that fail", () => {
   test.each(["/throws", "/rejects"])(
     "a socket is closed with 1011 when its handler throws or rejects, and other sockets stay open (%s)",

@@ -38,7 +38,9 @@ const HANDLER_BYTES = 2_048;
 export class Pace {
   /** The memory budget for messages that wait for a later turn. */
   readonly backlogMemory: ByteBudget;
-  /** The number of messages of all clients whose asynchronous handlers have not finished. */
+  /** The memory budget for messages whose asynchronous handlers have not finished. */
+  readonly unhandledMemory: ByteBudget;
+  /** The number of messages in `unhandledMemory`. */
   unhandledMessages = 0;
   readonly #clock: Clock;
   readonly #limits: ResolvedLimits;
@@ -63,6 +65,12 @@ export class Pace {
     this.#clock = clock;
     this.#limits = limits;
     this.backlogMemory = new ByteBudget(limits.backlogBytes);
+    this.unhandledMemory = new ByteBudget(limits.unhandledBytes);
+  }
+
+  /** Whether `unhandledMemory` is half full. The other half is for messages that still arrive from paused clients. */
+  get areHandlersBehind(): boolean {
+    return this.unhandledMemory.used > this.unhandledMemory.bytesMax / 2;
   }
 
   /** Whether the pending handlers take more memory than a full backlog. */

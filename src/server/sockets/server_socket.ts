@@ -21,6 +21,8 @@ export const CLOSE_TIMEOUT_MS = 5_000;
  * be waiting for more data from the client, such as stream credit, and would hang if reading stopped.
  */
 const UNHANDLED_BYTES_MAX = 16 * 1_048_576;
+/** A client may have this many unhandled bytes even if other clients have used up `Pace.unhandledMemory`. */
+const OWN_UNHANDLED_BYTES = 32_768;
 /**
  * Each message that is being handled counts as its length plus this many bytes. Its promises and closures take
  * about 1.5 KB, but a higher value would leave too little room for the 10,000 requests that the SDK allows.
@@ -319,7 +321,13 @@ export class ServerSocket implements Socket {
       this.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
       return;
     }
-    this.#handle((events) => events.message(data), data.length + UNHANDLED_OVERHEAD_BYTES);
+    const bytes = data.length + UNHANDLED_OVERHEAD_BYTES;
+    if (
+      this.#unhandledBytes + bytes > OWN_UNHANDLED_BYTES && this.#pace?.unhandledMemory.fits(bytes) === false
+    ) {
+      return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
+    }
+    this.#handle((events) => events.message(data), bytes);
   }
 
   /** Called when the runtime has sent bytes that were buffered. */
@@ -361,6 +369,8 @@ export class ServerSocket implements Socket {
    */
   check(): void {
     if (this.#state !== "open") return;
+    // The handlers of other clients may have caught up, while this client's handlers wait for more of its data.
+    if (this.#paused) this.#pauseOrResume();
     this.#silentChecks++;
     this.#checksSinceSend++;
     // The client's pings go unanswered while reading is paused, and while they wait behind a slow upload. Send a
@@ -393,8 +403,9 @@ export class ServerSocket implements Socket {
     // A closing socket is not paused for slow handlers, because it must read the client's close frame. The
     // handlers get no further messages from it anyway.
     const isHandlerLate = this.#state === "open" && this.#unhandledBytes > UNHANDLED_BYTES_MAX;
-    const hasBacklog = this.#state === "open" && this.#backlog !== undefined;
-    const paused = this.#state !== "ended" && (isHandlerLate || hasBacklog || this.#rest !== undefined);
+    const isOverShare = this.#unhandledBytes > OWN_UNHANDLED_BYTES && this.#pace?.areHandlersBehind === true;
+    const waitsForNode = this.#state === "open" && (this.#backlog !== undefined || isOverShare);
+    const paused = this.#state !== "ended" && (isHandlerLate || waitsForNode || this.#rest !== undefined);
     if (paused === this.#paused) return;
     this.#paused = paused;
     this.#wasPaused ||= paused;
@@ -432,6 +443,7 @@ export class ServerSocket implements Socket {
 
   #countUnhandled(messages: number, bytes: number): void {
     if (this.#pace !== undefined) this.#pace.unhandledMessages += messages;
+    this.#pace?.unhandledMemory.add(bytes);
     this.#unhandledMessages += messages;
     this.#unhandledBytes += bytes;
     this.#pauseOrResume();
