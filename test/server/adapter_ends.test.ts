@@ -299,6 +299,7 @@ function pacedSocket(
   lengths: number[],
   pace = new Pace(clock, resolveLimits({ backlogBytes: 134_217_728 })),
   handled?: Promise<void>,
+  canPause = true,
 ): { socket: ServerSocket; pace: Pace; closes: number[] } {
   const closes: number[] = [];
   const nothing = (): void => {};
@@ -308,7 +309,7 @@ function pacedSocket(
     close: nothing,
     terminate: nothing,
     ping: () => true,
-    pause: () => true,
+    pause: () => canPause,
     resume: nothing,
   };
   const events = {
@@ -436,6 +437,15 @@ describe("limits.unhandledBytes", () => {
     const clients = [send(200), send(17), send(16)];
     await Promise.resolve();
     expect(clients.map(({ closes }) => closes)).toEqual([[], [1008], []]);
+  });
+
+  test("above half of the limit, a client that cannot be paused is still closed at 16 MiB", () => {
+    const clock = new SimClock();
+    const pace = new Pace(clock, resolveLimits({ unhandledBytes: 30_000_000 }));
+    const lengths: number[] = [];
+    const { socket } = pacedSocket(clock, lengths, pace, new Promise(() => {}), false);
+    for (let count = 0; count < 20; count++) socket.received(new Uint8Array(1_048_576));
+    expect(lengths.length).toBe(16);
   });
 
   test("a paused client is resumed when the handlers of other clients have finished", async () => {

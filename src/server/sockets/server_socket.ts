@@ -407,14 +407,14 @@ export class ServerSocket implements Socket {
     const waitsForNode = this.#state === "open" && (this.#backlog !== undefined || isOverShare);
     const paused = this.#state !== "ended" && (isHandlerLate || waitsForNode || this.#rest !== undefined);
     if (paused === this.#paused) return;
+    if (paused && !this.#raw.pause()) {
+      if (isHandlerLate) this.close(CLOSE.unfinished, TOO_MANY_WAITING);
+      return;
+    }
     this.#paused = paused;
     this.#wasPaused ||= paused;
     this.#silentChecks = 0;
-    if (!paused) {
-      if (this.#state !== "ended") this.#raw.resume();
-    } else if (!this.#raw.pause() && isHandlerLate) {
-      this.close(CLOSE.unfinished, TOO_MANY_WAITING);
-    }
+    if (!paused && this.#state !== "ended") this.#raw.resume();
   }
 
   #end(code: number, reason: string): void {
