@@ -451,17 +451,14 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return Promise.resolve();
     outbox.openRequests++;
-    // Uses `then()` because `await frame` would keep the original reply in memory, even after the code below
-    // has replaced that reply with a short error.
-    return frame.then(async (reply) => {
+    return frame.then((reply) => {
       // Any client can cause errors, so they must not prolong a burst.
-      if (!outbox.sendReply(reply, isErrorReply(reply) ? "burst" : pace)) {
-        // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
-        // exhaust memory.
-        reply = withoutData(reply);
-        await outbox.queueReply(reply);
-      }
-      outbox.openRequests--;
+      if (outbox.sendReply(reply, isErrorReply(reply) ? "burst" : pace)) return void outbox.openRequests--;
+      // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
+      // exhaust memory.
+      reply = withoutData(reply);
+      const sent = outbox.queueReply(reply).then(() => void outbox.openRequests--);
+      sink.replyWaits?.(sent);
     });
   }
 

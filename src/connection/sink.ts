@@ -33,6 +33,8 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    * is busy. Can still be true after the client has closed the socket.
    */
   readonly isPaused?: boolean | undefined;
+  /** Called when a reply is added to a full queue. `sent` resolves when the reply is delivered or lost. */
+  replyWaits?(sent: Promise<void>): void;
   /**
    * The URL of the client's request, if a redirect must preserve its query string. The URL may contain a
    * credential, so only this client may see it. Undefined for SDK clients, which add their query themselves.

@@ -14,6 +14,8 @@ export interface Socket {
    * is busy. Can still be true after the client has closed the socket.
    */
   readonly isPaused?: boolean;
+  /** Counts a reply as waiting until `sent` resolves. A server stops reading from a client that has too many. */
+  replyWaits?(sent: Promise<void>): void;
   /**
    * Queues one message. The caller must not change the bytes while they are buffered. Returns false, and
    * sends nothing, when the socket is no longer open. Never throws, and never drops a message from an open

@@ -333,6 +333,10 @@ class Client implements ConnectionSink {
     this.#cluster.serving.handling((this.#end ??= Promise.withResolvers()).promise);
   }
 
+  replyWaits(sent: Promise<void>): void {
+    this.#socket.replyWaits?.(sent);
+  }
+
   terminate(): void {
     this.#socket.terminate();
   }

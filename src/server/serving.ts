@@ -59,7 +59,7 @@ export interface Serving {
   clientFrame(connectionId: string, sink: ConnectionSink, frame: Bytes): void;
   /**
    * Sends the reply to an SDK client's request once `frame` resolves. While the reply is pending, the client
-   * is not moved to another node. Resolves when the reply was sent or the client has disconnected. If the
+   * is not moved to another node. Resolves when the reply is queued or the client has disconnected. If the
    * client's queue is full, a short reply waits for room, and a long reply is replaced by an error.
    */
   reply(

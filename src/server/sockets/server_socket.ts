@@ -179,6 +179,16 @@ export class ServerSocket implements Socket {
     }
   }
 
+  /** Does not use `Pace.unhandledMemory`, because clients that never read could keep that budget full. */
+  replyWaits(sent: Promise<void>): void {
+    const count = (bytes: number): void => {
+      this.#unhandledBytes += bytes;
+      this.#pauseOrResume();
+    };
+    count(UNHANDLED_OVERHEAD_BYTES);
+    void sent.then(() => count(-UNHANDLED_OVERHEAD_BYTES));
+  }
+
   /** Sends the messages that the adapter has held back. */
   uncork(): void {
     if (this.#state !== "open") return;

@@ -1,0 +1,61 @@
+/** Tests how the replies that wait for a slow SDK client count towards the limits of unhandled messages. */
+import { expect, test } from "bun:test";
+import { encodeRequest, TOPIC } from "../../src/client_protocol.ts";
+import { silentLogger } from "../../src/lib/logger.ts";
+import { copyIdentity } from "../../src/server/admission.ts";
+import { opener } from "../../src/server/clients.ts";
+import { resolveLimits } from "../../src/server/limits.ts";
+import { Pace } from "../../src/server/sockets/pace.ts";
+import { ServerSocket } from "../../src/server/sockets/server_socket.ts";
+import { SimCluster } from "../support/sim_cluster.ts";
+
+test("replies that a client does not read pause that client, but do not use up limits.unhandledBytes", async () => {
+  const sim = new SimCluster(3);
+  const { cluster } = await sim.node("a", {
+    slowConsumer: "drop",
+    outboxBytesMax: 1_000,
+    clientBytesMax: 2 ** 28,
+  });
+  const { clock } = sim;
+  await clock.runUntil(() => cluster.ready);
+  const [yes, nothing] = [() => true, () => {}];
+  const raw = {
+    bufferedBytes: Infinity,
+    send: yes,
+    ping: yes,
+    pause: yes,
+    close: nothing,
+    terminate: nothing,
+    resume: nothing,
+  };
+  const messageBytesMax = 1_000;
+  const open = opener(
+    cluster,
+    { onRequest: () => "" },
+    { admitted: true, connectionId: "eve", ownId: false, identity: copyIdentity({}) },
+    {
+      url: "ws://a/ws",
+      headers: new Headers(),
+      isSdk: true,
+      remote: undefined,
+      messageBytesMax,
+      closeCount: 0,
+    },
+  );
+  const pace = new Pace(clock, resolveLimits({ unhandledBytes: 2 ** 27 }));
+  const upgrade = { open, messageBytesMax, visit: undefined };
+  const socket = new ServerSocket(raw, upgrade, { clock, logger: silentLogger }, pace, nothing);
+  socket.start();
+  const request = { sender: new Uint8Array(12), ageMs: 0, topic: TOPIC.application, data: "" };
+  for (let number = 1; number <= 18_000; number++) {
+    socket.received(encodeRequest({ ...request, number }));
+    if (number % 500 === 0) await clock.advance(1_100);
+  }
+  expect([socket.isPaused, pace.unhandledMemory.used]).toEqual([true, 0]);
+  raw.bufferedBytes = 0;
+  socket.drained();
+  await clock.advance(1);
+  expect(socket.isPaused).toBe(false);
+  socket.terminate();
+  await sim.stop();
+});
