@@ -8,6 +8,11 @@ import { checkChannelName, copyOf, type Member } from "./contract.ts";
 import type { Feeds } from "./feeds.ts";
 import type { MemberQueries } from "./member_queries.ts";
 
+/**
+ * How many requests of clients the node starts per turn of the event loop. Short lists hardly count towards
+ * `TURN_CHARACTERS`, so thousands of clients could otherwise make each turn long.
+ */
+const TURN_REQUESTS = 128;
 /** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
 /**
@@ -29,6 +34,7 @@ const EVENT_CHARACTERS = 100;
  * connections.
  */
 export class MemberLists {
+  readonly #requests: PacedJobs;
   readonly #encodings: PacedJobs;
   readonly #copies: PacedJobs;
   readonly #joined: Joined;
@@ -47,6 +53,7 @@ export class MemberLists {
     queries: MemberQueries,
     feeds: Feeds,
   ) {
+    this.#requests = new PacedJobs(clock, TURN_REQUESTS);
     this.#encodings = new PacedJobs(clock, TURN_CHARACTERS);
     this.#copies = new PacedJobs(clock, TURN_MEMBERS);
     this.#joined = joined;
@@ -85,10 +92,12 @@ export class MemberLists {
    * Resolves with a channel's members as JSON text for a client. Concurrent calls are spread over many turns
    * of the event loop, because their replies can add up to gigabytes.
    *
-   * `checkWanted` runs just before the reply is encoded, and must throw if the client has disconnected.
+   * `checkWanted` runs before the query and before the encoding, and must throw if the client has disconnected.
    */
   async forClient(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
     checkChannelName(name);
+    await this.#requests.spend(1, sink);
+    checkWanted();
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;

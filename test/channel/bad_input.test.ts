@@ -373,6 +373,20 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a node spreads the members() calls of many clients over turns, even if the lists are empty", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    let answered = 0;
+    for (let count = 0; count < 500; count++) {
+      void clientOf(node, `client-${count}`).answer(request(TOPIC.members, "room")).then(() => answered++);
+    }
+    await sim.clock.runUntil(() => answered > 0);
+    expect(answered).toBeLessThan(300);
+    await sim.clock.runUntil(() => answered === 500);
+    await sim.stop();
+  });
+
   test("on Deno, a node pauses between a client's members() calls, so that it reads its sockets", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
