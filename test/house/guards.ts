@@ -168,8 +168,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "strangers take all file descriptors of a node",
     file: "src/server/sockets/connection_limiter.ts",
-    guard: "if (this.#connections >= this.#connectionsMax) {",
-    instead: "if (this.#connections === Infinity) {",
+    guard: "this.#connections >= this.#connectionsMax",
+    instead: "this.#connections === Infinity",
     testFile: "test/server/limits.test.ts",
     testName:
       "clients get the status 503 once limits.connections is reached, and authenticate is not called for them",

@@ -13,6 +13,7 @@ import { type ServerTls, serverTls, watchCertificate } from "./certificate.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom } from "./descriptors.ts";
 import { closingResponse, exchange, failureResponse, invalidUrl, notAHandshake } from "./exchange.ts";
+import { LingeringSockets } from "./bun_lingering.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { decoded, SEGMENTS_MAX } from "./plain_path.ts";
 import { RequestBursts } from "./request_bursts.ts";
@@ -60,7 +61,9 @@ interface BunGlobals {
 export function listenOnBun(settings: ListenSettings): AdapterServer {
   const { Bun: bun } = globalThis as unknown as BunGlobals;
   const { connections = connectionsInMemory(settings) } = settings.limits;
-  const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients));
+  // With a higher limit than the default, even the open sockets can fill the memory.
+  const lingering = connections <= connectionsInMemory(settings) ? new LingeringSockets(settings) : undefined;
+  const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients), lingering);
   const sockets = new OpenSockets(settings, limiter);
   const { tls } = settings;
   let certificate = tls && readCertificate(tls);

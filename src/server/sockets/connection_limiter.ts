@@ -20,8 +20,16 @@ export interface Visit {
   readonly network: string | undefined;
 }
 
+/** Tracks the sockets that still take memory after their close event. */
+export interface ClosedSockets {
+  add(): void;
+  /** Whether another client fits beside the closed sockets and `connections` connected clients. */
+  hasRoom(connections: number): boolean;
+}
+
 /** Counts a listener's clients and enforces the connection limits before any other work is done. */
 export class ConnectionLimiter {
+  readonly closedSockets: ClosedSockets | undefined;
   readonly #settings: ClientSettings;
   readonly #connectionsMax: number;
   readonly #networks = new Map<string, number>();
@@ -30,7 +38,8 @@ export class ConnectionLimiter {
   #refused = 0;
   readonly #warnings = new RateLimit(WARNINGS);
 
-  constructor(settings: ClientSettings, connectionsMax: number) {
+  constructor(settings: ClientSettings, connectionsMax: number, closedSockets?: ClosedSockets) {
+    this.closedSockets = closedSockets;
     this.#settings = settings;
     this.#connectionsMax = connectionsMax;
     const perSecond = settings.limits.newConnectionsPerSecond;
@@ -40,7 +49,9 @@ export class ConnectionLimiter {
   /** Counts a new client, or returns an error response if a connection limit has been reached. */
   enter(client: RemoteAddress): Visit | Response {
     const { limits, proxies, clock } = this.#settings;
-    if (this.#connections >= this.#connectionsMax) {
+    if (
+      this.#connections >= this.#connectionsMax || this.closedSockets?.hasRoom(this.#connections) === false
+    ) {
       return this.#refusal(503, "connections", this.#connectionsMax, client);
     }
     const network = proxies.mayBeProxy(client) ? undefined : networkOf(client.address);

@@ -81,7 +81,10 @@ export class OpenSockets {
   /** Called when a socket has ended. All sockets share this function to save memory. */
   readonly #onEnd = (ended: ServerSocket): void => {
     this.#sockets.delete(ended);
-    if (ended.visit !== undefined) this.#limiter.leave(ended.visit);
+    if (ended.visit !== undefined) {
+      this.#limiter.leave(ended.visit);
+      this.#limiter.closedSockets?.add();
+    }
     for (const share of this.#shares) if (share.delete(ended)) break;
     if (this.#sockets.size === 0) this.#emptied();
   };
