@@ -424,10 +424,12 @@ function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
  * match no room of another server. With a name that is too deeply nested, a client could otherwise make `emit()`
  * throw, or hide from `fetchSockets()`.
  *
- * Also replaces `NaN` and `Infinity`, which JSON would turn into the room `null`.
+ * Also replaces `NaN` and `Infinity`, which JSON would turn into the room `null`, and symbols and functions, which
+ * it would turn into the room `undefined`.
  */
 function encodableName(name: string): string {
   if (typeof name === "number" && !Number.isFinite(name)) return {} as string;
+  if (typeof name === "symbol" || typeof name === "function") return {} as string;
   return typeof name === "object" && name !== null ? {} as string : name;
 }
 

@@ -101,6 +101,16 @@ describe("events for clients", () => {
     expect(heard).toEqual([[], [], [1]]);
   });
 
+  test("an event for a symbol or a function does not reach the room `undefined` on other servers", async () => {
+    await using servers = await three();
+    const [a, b] = servers.all;
+    const heard = heardBy(servers.all, "private");
+    for (const { socket } of [a, b]) socket.join(undefined as never);
+    for (const room of [Symbol("admins"), () => "admins"]) a.io.to(room as never).emit("private", 1);
+    await settled(servers);
+    expect(heard).toEqual([[], [], []]);
+  });
+
   test("an event for the room `NaN` or `Infinity` does not reach the room `null` on other servers", async () => {
     await using servers = await three();
     const [a, b] = servers.all;
