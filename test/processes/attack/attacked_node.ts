@@ -4,7 +4,7 @@
  * environment variable FLOTILLA_ATTACKED contains an `AttackedJob` as JSON.
  */
 import process from "node:process";
-import { createCluster, type Logger, serve } from "../../../mod.ts";
+import type { Logger } from "../../../mod.ts";
 
 export interface AttackedJob {
   readonly nodeId: string;
@@ -24,6 +24,8 @@ const MORE = "m".repeat(65_536);
 const job = JSON.parse(process.env["FLOTILLA_ATTACKED"] ?? "") as AttackedJob;
 // The test cannot really limit the memory of the process, so it reports a fake limit to the library.
 process.constrainedMemory = () => job.memoryBytes;
+// The library computes its defaults when it is imported.
+const { createCluster, serve } = await import("../../../mod.ts");
 
 const say = (message: string, fields: object = {}): void => console.log(message, JSON.stringify(fields));
 const logger: Logger = { debug() {}, info() {}, warn: say, error: say };
