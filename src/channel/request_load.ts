@@ -29,7 +29,7 @@ export function weightOf(length: number): number {
 export class RequestLoad {
   /** The node is overloaded while this many requests wait. */
   readonly #overloadRequests: number;
-  /** At this load, not counting granted subscriptions, each client is limited to one pending request. */
+  /** The load at which each client is limited to one pending request. Excludes granted subscriptions. */
   readonly #requestsMax: number;
   readonly #firstShare: number;
   /** The share halves each time the load grows by this many requests. */

@@ -2,7 +2,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Socket } from "../lib/socket.ts";
 
 /** The socket of one connection, as this node's outbox uses it. Two connections cannot share a sink. */
-export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | "close"> {
+export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "replyWaits" | "send" | "close"> {
   /** The outbox sets this function. The sink must call it whenever `bufferedBytes` has decreased. */
   onDrain: (() => void) | undefined;
   /**
@@ -33,8 +33,6 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "send" | 
    * is busy. Can still be true after the client has closed the socket.
    */
   readonly isPaused?: boolean | undefined;
-  /** Called when a reply is added to a full queue. `sent` resolves when the reply is delivered or lost. */
-  replyWaits?(sent: Promise<void>): void;
   /**
    * The URL of the client's request, if a redirect must preserve its query string. The URL may contain a
    * credential, so only this client may see it. Undefined for SDK clients, which add their query themselves.

@@ -14,7 +14,10 @@ export interface Socket {
    * is busy. Can still be true after the client has closed the socket.
    */
   readonly isPaused?: boolean;
-  /** Counts a reply as waiting until `sent` resolves. A server stops reading from a client that has too many. */
+  /**
+   * Called when a reply is added to a full queue. `sent` resolves when the reply is delivered or lost. A server
+   * stops reading from a client that has too many waiting replies.
+   */
   replyWaits?(sent: Promise<void>): void;
   /**
    * Queues one message. The caller must not change the bytes while they are buffered. Returns false, and

@@ -231,7 +231,7 @@ export class ClientChannels {
     return new FlotillaError("handler-failed", message);
   }
 
-  /** Whether subscribing to `channel` would add a subscription beyond `OWN_CHANNELS` and the identity's channels. */
+  /** Whether a full node must refuse a subscription to `channel`. */
   #isExtra(channel: string): boolean {
     return this.#subscribed.size >= OWN_CHANNELS && !this.#subscribed.has(channel) &&
       !this.#rights.isGiven(channel) && !this.#serving.channels.isSubscribed(this.#connectionId, channel);

@@ -373,7 +373,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node spreads the members() calls of many clients over turns, even if the lists are empty", async () => {
+  test("a node spreads the members() calls of many clients over several event loop turns, even for an empty channel", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);
@@ -955,7 +955,7 @@ describe("a node on which too many channel requests wait", () => {
     const unconfirmed = new Promise<void>(() => {});
     let granted = 0;
     for (; requestLoad.take(1, granted); granted++) requestLoad.exemptUntil(unconfirmed);
-    // 20,000, and one more for each 13 KB.
+    // The limit is 20,000 subscriptions, plus one for each 13 KB of `clientBytesMax`.
     expect(granted).toBe(30_000);
     await sim.stop();
   });

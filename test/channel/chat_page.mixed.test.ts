@@ -228,7 +228,7 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     PATIENCE_MS,
   );
 
-  test("a tab does not send messages as the user who has signed in from another tab", async () => {
+  test("after a second tab signs in as another user, the first tab does not send as that user", async () => {
     await using ida = await signIn("ida", urls[1]);
     // All tabs share the cookie, so this request has the same effect as the sign-in form of another tab.
     await ida.page.evaluate(`fetch("/sign-in/joe", { method: "POST" }).then(() => {

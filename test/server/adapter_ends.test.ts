@@ -90,7 +90,7 @@ describe.each([...ADAPTERS])("sockets with %s", (adapter) => {
   });
 
   test("a closed client that is still sending has more than 4 s to read its last messages", async () => {
-    // The simulated clock stands still, so only a timer of the runtime can drop the client.
+    // The simulated clock never advances, so only the runtime's own timeout can drop the client.
     const frozen = await AdapterFixture.start(30_000, new SimClock(), {}, adapter);
     const { client, served } = await frozen.raw("/plain");
     client.pause();

@@ -49,7 +49,7 @@ describe.skipIf(!("Bun" in globalThis))("closed sockets on Bun", () => {
     expect(await statuses()).toContain(101);
   });
 
-  test("closed sockets count if the memory cannot be measured", async () => {
+  test("closed sockets count as connections if the memory cannot be measured", async () => {
     await start(0);
     process.memoryUsage.rss = () => {
       throw new Error("too many open files");
@@ -57,12 +57,12 @@ describe.skipIf(!("Bun" in globalThis))("closed sockets on Bun", () => {
     expect(await statuses()).toContain(503);
   });
 
-  test("closed sockets do not count while enough memory is free", async () => {
+  test("closed sockets do not count as connections while enough memory is free", async () => {
     await start(0.7);
     expect(await statuses()).not.toContain(503);
   });
 
-  test("closed sockets do not count if the application allows more connections than the default", async () => {
+  test("closed sockets do not count as connections if limits.connections is above its default", async () => {
     await start(0.8, { connections: 5 });
     expect(await statuses()).not.toContain(503);
   });

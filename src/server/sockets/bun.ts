@@ -22,8 +22,8 @@ import { Upload } from "./upload.ts";
 /** How often to check whether requests are still pending while the listener closes, in milliseconds. */
 const POLL_MS = 5;
 /**
- * Bun's idle timeout for WebSockets, in seconds. It never expires, because the node's pings restart it. It is set
- * because Bun derives from it how long a closed client may keep reading: 12 to 16 s, or 0 to 4 s without a timeout.
+ * Bun's idle timeout for WebSockets, in seconds. It never expires, because the node's pings restart it. With an
+ * idle timeout, Bun lets a closed client read for another 12 to 16 s. Without one, the client has 0 to 4 s.
  */
 const IDLE_SECONDS = 900;
 
@@ -60,9 +60,10 @@ interface BunGlobals {
 
 export function listenOnBun(settings: ListenSettings): AdapterServer {
   const { Bun: bun } = globalThis as unknown as BunGlobals;
-  const { connections = connectionsInMemory(settings) } = settings.limits;
+  const defaultConnections = connectionsInMemory(settings);
+  const { connections = defaultConnections } = settings.limits;
   // With a higher limit than the default, even the open sockets can fill the memory.
-  const lingering = connections <= connectionsInMemory(settings) ? new LingeringSockets(settings) : undefined;
+  const lingering = connections <= defaultConnections ? new LingeringSockets(settings) : undefined;
   const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients), lingering);
   const sockets = new OpenSockets(settings, limiter);
   const { tls } = settings;

@@ -38,7 +38,7 @@ export class LingeringSockets implements ClosedSockets {
     try {
       return process.memoryUsage.rss() + connections * messageBytesMax < this.#bytesMax;
     } catch {
-      // `rss()` throws if no file descriptor is free.
+      // `rss()` throws if the process has run out of file descriptors.
       return false;
     }
   }

@@ -30,7 +30,7 @@ const OWN_UNHANDLED_BYTES = 32_768;
 const UNHANDLED_OVERHEAD_BYTES = 1_024;
 /** The memory that a message in a `Backlog` takes in addition to its length, in bytes. */
 const BACKLOG_OVERHEAD_BYTES = 200;
-/** A client with fewer waiting or unhandled messages is never closed because the backlog is full. */
+/** When the backlog is full, only clients with at least this many pending messages may be closed. */
 const BURST_MESSAGES = 16;
 const TOO_MANY_WAITING = "too many messages are waiting for the server";
 /** How many pings a client may send while its send buffer is never empty. Their pongs take up to 1 MiB. */
