@@ -7,6 +7,7 @@ interface RuntimeGlobals {
     };
   };
   readonly process?: {
+    readonly memoryUsage?: { rss(): number };
     constrainedMemory?(): number;
     getBuiltinModule?(name: "node:os"): { totalmem(): number } | undefined;
   };
@@ -27,4 +28,14 @@ export function memoryBytes(): number {
   const totalBytes = node?.getBuiltinModule?.("node:os")?.totalmem();
   if (totalBytes === undefined) return ASSUMED_BYTES;
   return Math.min(totalBytes, node?.constrainedMemory?.() || Infinity);
+}
+
+/** Returns the memory that this process uses (RSS), or Infinity if it cannot be measured. */
+export function usedMemoryBytes(): number {
+  try {
+    return (globalThis as RuntimeGlobals).process?.memoryUsage?.rss() ?? Infinity;
+  } catch {
+    // `rss()` throws if the process has run out of file descriptors.
+    return Infinity;
+  }
 }

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, test } from "bun:test";
 import type { ServerLimits } from "../../src/server/limits.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
-import { AdapterFixture, MESSAGE_BYTES_MAX } from "./adapter_fixture.ts";
+import { AdapterFixture, MESSAGE_BYTES_MAX, type Served } from "./adapter_fixture.ts";
 import { RawClient } from "./raw_client.ts";
 
 /** Enough for four clients. */
@@ -13,11 +13,13 @@ const MEMORY_BYTES = 9 * MESSAGE_BYTES_MAX;
 describe.skipIf(!("Bun" in globalThis))("closed sockets on Bun", () => {
   const { constrainedMemory, memoryUsage: { rss } } = process;
   const clock = new SimClock();
+  const clients: RawClient[] = [];
   let fixture: AdapterFixture;
 
   afterEach(async () => {
     process.constrainedMemory = constrainedMemory;
     process.memoryUsage.rss = rss;
+    for (const client of clients.splice(0)) client.destroy();
     await fixture.listener.close();
   });
 
@@ -60,6 +62,54 @@ describe.skipIf(!("Bun" in globalThis))("closed sockets on Bun", () => {
   test("closed sockets do not count as connections while enough memory is free", async () => {
     await start(0.7);
     expect(await statuses()).not.toContain(503);
+  });
+
+  /** Sends 16 MB to a new client that does not read. */
+  async function download(): Promise<{ client: RawClient; served: Served; isSent: boolean }> {
+    const { client, served } = await fixture.raw("/plain");
+    clients.push(client);
+    client.pause();
+    const isSent = served.socket.send(new Uint8Array(16_000_000));
+    // The outbox also reads the buffer's size after each message.
+    if (isSent) expect(served.socket.bufferedBytes).toBeGreaterThan(MEMORY_BYTES / 8);
+    return { client, served, isSent };
+  }
+
+  async function abandonDownload(end = (client: RawClient) => client.sendClose(1000)): Promise<void> {
+    const { client, served } = await download();
+    end(client);
+    await until("the socket has closed", () => served.closes.length === 1);
+  }
+
+  test("no client gets a long send buffer for 16 s while closed sockets fill the memory", async () => {
+    await start(0.8);
+    await abandonDownload();
+    await clock.advance(15_000);
+    const { served, isSent } = await download();
+    expect(isSent).toBe(false);
+    await until("the socket has closed", () => served.closes.length === 1);
+    await clock.advance(1_000);
+    expect((await download()).isSent).toBe(true);
+  });
+
+  test("clients get short messages while closed sockets fill the memory", async () => {
+    await start(0.8);
+    await abandonDownload();
+    const { served, received } = await fixture.standard("/plain");
+    served.socket.send(new Uint8Array(500_000));
+    await until("the message has arrived", () => received.length === 1);
+  });
+
+  test("the send buffers of closed sockets do not count while enough memory is free", async () => {
+    await start(0.7);
+    await abandonDownload();
+    expect((await download()).isSent).toBe(true);
+  });
+
+  test("the send buffer of a broken connection does not count", async () => {
+    await start(0.8);
+    await abandonDownload((client) => client.destroy());
+    expect((await download()).isSent).toBe(true);
   });
 
   test("closed sockets do not count as connections if limits.connections is above its default", async () => {

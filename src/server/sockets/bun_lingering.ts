@@ -1,19 +1,24 @@
-import process from "node:process";
+/**
+ * `Bun.serve` keeps a closed socket, with its unfinished message and its send buffer, until the client ends the TCP
+ * connection. Bun cannot terminate such a socket, and does not report when it frees one. Honest clients disconnect at
+ * once, so the limits in this file apply only if the process really uses much memory.
+ */
+import type { Clock } from "../../lib/clock.ts";
 import { Deque } from "../../lib/deque.ts";
-import { memoryBytes } from "../../lib/memory.ts";
+import { memoryBytes, usedMemoryBytes } from "../../lib/memory.ts";
 import type { ClientSettings } from "../contract.ts";
 import { type ClosedSockets, connectionsInMemory } from "./connection_limiter.ts";
 
 /** How long Bun keeps a closed socket whose client does not end the TCP connection. */
 const LINGER_MS = 16_000;
-/** The share of the memory that the process may use if each connected client sends a message of the maximum size. */
+/** Memory is short if the process uses this share of it. */
 const MEMORY_SHARE_MAX = 0.75;
+/** The share of the memory that the send buffers of closed sockets may take while memory is short. */
+const BUFFERS_SHARE_MAX = 1 / 8;
+/** A send buffer may always grow to this size, which is twice the default of `sinkBytesMax`. */
+const SHORT_BUFFER_BYTES = 524_288;
 
-/**
- * Counts the closed sockets that `Bun.serve` may still hold, each with an unfinished message and a send buffer. Bun
- * cannot terminate a closed socket, and does not report when it frees one. Honest clients disconnect at once, so
- * these sockets block new clients only if the process really uses much memory.
- */
+/** Counts closed sockets as connections, because each may hold a message of the maximum size. */
 export class LingeringSockets implements ClosedSockets {
   readonly #settings: ClientSettings;
   readonly #socketsMax: number;
@@ -35,11 +40,40 @@ export class LingeringSockets implements ClosedSockets {
     const freedUpTo = clock.now() - LINGER_MS;
     while ((this.#closedAt.front() ?? Infinity) <= freedUpTo) this.#closedAt.popFront();
     if (connections + this.#closedAt.size < this.#socketsMax) return true;
-    try {
-      return process.memoryUsage.rss() + connections * messageBytesMax < this.#bytesMax;
-    } catch {
-      // `rss()` throws if the process has run out of file descriptors.
-      return false;
+    return usedMemoryBytes() + connections * messageBytesMax < this.#bytesMax;
+  }
+}
+
+/** Counts the send buffers of closed sockets, which no longer count towards `clientBytesMax`. */
+export class LingeringBuffers {
+  readonly #clock: Clock;
+  readonly #memoryBytes = memoryBytes();
+  /** Oldest first. */
+  readonly #buffers = new Deque<{ readonly bytes: number; readonly freedAt: number }>();
+  #bytes = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add(bytes: number): void {
+    this.#forgetFreed();
+    this.#buffers.pushBack({ bytes, freedAt: this.#clock.now() + LINGER_MS });
+    this.#bytes += bytes;
+  }
+
+  /** Whether the send buffer of an open socket may grow to `bytes`. Its client could close it at any time. */
+  allows(bytes: number): boolean {
+    if (bytes <= SHORT_BUFFER_BYTES) return true;
+    this.#forgetFreed();
+    return this.#bytes <= this.#memoryBytes * BUFFERS_SHARE_MAX ||
+      usedMemoryBytes() < this.#memoryBytes * MEMORY_SHARE_MAX;
+  }
+
+  #forgetFreed(): void {
+    const now = this.#clock.now();
+    while ((this.#buffers.front()?.freedAt ?? Infinity) <= now) {
+      this.#bytes -= this.#buffers.popFront()?.bytes ?? 0;
     }
   }
 }

@@ -4,7 +4,8 @@
  */
 import { ownBytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
-import { CLOSE } from "../../lib/close_codes.ts";
+import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
+import type { LingeringBuffers } from "./bun_lingering.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
 import type { OpenSockets } from "./open_sockets.ts";
@@ -144,9 +145,9 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
     ping: (ws, data) => heard(ws) ? socketOf(ws)?.pinged() : own?.ping?.(ws, data),
     pong: (ws, data) => heard(ws) ? rawOf(ws)?.ponged() : own?.pong?.(ws, data),
     close(ws, code, reason) {
-      const socket = socketOf(ws);
-      if (socket === undefined) return own?.close?.(ws, code, reason);
-      socket.ended(reason === TOO_BIG ? CLOSE.tooLarge : code, reason);
+      const raw = rawOf(ws);
+      if (raw === undefined) return own?.close?.(ws, code, reason);
+      raw.ended(reason === TOO_BIG ? CLOSE.tooLarge : code, reason);
     },
   };
 }
@@ -178,6 +179,7 @@ class BunSocket implements RawSocket {
   readonly #ws: BunWebSocket;
   readonly #isNode: boolean;
   readonly #corks: Corks;
+  readonly #lingering: LingeringBuffers;
   /**
    * The batch of messages to send at the end of this event loop turn. Undefined while the socket is not
    * batching. Batching starts with the second message in one turn.
@@ -186,6 +188,8 @@ class BunSocket implements RawSocket {
   #heldBytes = 0;
   /** The latest event loop turn in which this socket sent a message immediately, without batching. */
   #turn = -1;
+  /** The size of the send buffer when it was last read. */
+  #seenBytes = 0;
   /** The largest size of the send buffer that was seen since the last poll. 0 if no poll is scheduled. */
   #peakBytes = 0;
   /** The close frame that `close()` has postponed. */
@@ -196,6 +200,7 @@ class BunSocket implements RawSocket {
     this.#ws = ws;
     this.#isNode = wanted.isNode === true;
     this.#corks = ws.data instanceof Attached ? turnCorks : microtaskCorks;
+    this.#lingering = sockets.lingeringBuffers;
     this.owner = sockets.adopt(this, wanted);
   }
 
@@ -206,6 +211,9 @@ class BunSocket implements RawSocket {
 
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#ws.readyState !== WebSocket.OPEN) return false;
+    if (!this.#isNode && !this.#lingering.allows(this.#seenBytes + data.length)) {
+      throw new Error("the send buffers of closed sockets fill the memory");
+    }
     const turn = this.#corks.turn();
     if (this.#held === undefined && this.#turn !== turn) {
       this.#turn = turn;
@@ -246,6 +254,13 @@ class BunSocket implements RawSocket {
     this.#closeIfDue();
   }
 
+  ended(code: number, reason: string): void {
+    // Bun frees a broken connection immediately. It also reports 1006 for a protocol error, but with a reason.
+    const isBroken = code === ABNORMAL && reason === "";
+    if (!isBroken && this.#seenBytes > 0) this.#lingering.add(this.#seenBytes);
+    this.owner.ended(code, reason);
+  }
+
   drained(): void {
     this.#closeIfDue();
     this.owner.drained();
@@ -256,7 +271,7 @@ class BunSocket implements RawSocket {
    * `drain` event if the buffer shrinks during a send, a ping, a pong or a read.
    */
   #watchBuffer(pollMs = 1): number {
-    const bytes = this.#ws.getBufferedAmount();
+    const bytes = this.#seenBytes = this.#ws.getBufferedAmount();
     if (bytes > 0 && this.#peakBytes === 0) this.#pollAfter(pollMs);
     this.#peakBytes = Math.max(this.#peakBytes, bytes);
     return bytes;

@@ -1,6 +1,7 @@
 import { every, type Timer } from "../../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../../lib/close_codes.ts";
 import type { ClientSettings } from "../contract.ts";
+import { LingeringBuffers } from "./bun_lingering.ts";
 import type { WantedUpgrade } from "./exchange.ts";
 import type { ConnectionLimiter } from "./connection_limiter.ts";
 import { Pace } from "./pace.ts";
@@ -20,6 +21,8 @@ const SHARES = 16;
  * when the listener closes.
  */
 export class OpenSockets {
+  /** Used only by the sockets of `Bun.serve`. */
+  readonly lingeringBuffers: LingeringBuffers;
   readonly #settings: ClientSettings;
   readonly #limiter: ConnectionLimiter;
   readonly #pace: Pace;
@@ -34,6 +37,7 @@ export class OpenSockets {
   #stopped = false;
 
   constructor(settings: ClientSettings, limiter: ConnectionLimiter) {
+    this.lingeringBuffers = new LingeringBuffers(settings.clock);
     this.#settings = settings;
     this.#limiter = limiter;
     this.#pace = new Pace(settings.clock, settings.limits);

@@ -47,7 +47,7 @@ const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
 /** An adapter's wrapper around a socket of the runtime. */
 export interface RawSocket {
   readonly bufferedBytes: number;
-  /** Sends a message. Returns false if the socket is no longer open. */
+  /** Sends a message. Returns false if the socket is no longer open. If this method throws, the socket is terminated. */
   send(data: string | Uint8Array<ArrayBuffer>): boolean;
   /** Sends the messages that were held back for batching. */
   uncork?(): void;
