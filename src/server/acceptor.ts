@@ -68,7 +68,8 @@ export function acceptor(
   checkOptions<AcceptorOptions>(options, rules);
   const { serving } = cluster;
   const settings = clientSettings(options, serving);
-  const sockets = new OpenSockets(settings, new ConnectionLimiter(settings, Infinity));
+  const limiter = new ConnectionLimiter(settings, Infinity);
+  const sockets = new OpenSockets(settings, limiter);
   const messageBytesMax = Math.min(settings.limits.messageBytes, serving.messageBytesMax);
   const take = (
     webSocket: ServerWebSocket | BunWebSocket,
@@ -81,7 +82,7 @@ export function acceptor(
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
     const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk, closeCount };
     const wanted: WantedUpgrade = {
-      open: opener(cluster, options, identifyAccepted(url, identity, serving), arrival),
+      open: opener(cluster, options, identifyAccepted(url, identity, serving, limiter.pace), arrival),
       ...socketOptions(arrival),
       visit: undefined,
     };

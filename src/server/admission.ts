@@ -11,6 +11,7 @@ import type { Random } from "../lib/random.ts";
 import type { RejectionKind } from "../cluster/contract.ts";
 import type { RemoteAddress } from "./contract.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
+import type { Pace } from "./sockets/pace.ts";
 import { decoded } from "./sockets/plain_path.ts";
 import { withDeadline } from "./with_deadline.ts";
 
@@ -187,10 +188,18 @@ export async function identify(
  * Like `identify()`, for a client that the application has authenticated and upgraded itself. An `?id=` that
  * differs from the identity is ignored, because the application's URLs may use that name for something else.
  */
-export function identifyAccepted(url: string, identity: Identity | null, serving: Serving): Admission {
+export function identifyAccepted(
+  url: string,
+  identity: Identity | null,
+  serving: Serving,
+  pace: Pace,
+): Admission {
   const admission = refusalOfUrl(url) ?? admissionOf(identity, new URL(url).searchParams.get("id"), serving);
-  if (!admission.admitted || serving.makeRoomForClient()) return admission;
-  return refused("too-many", CLOSE.tryAgainLater, NO_MEMORY);
+  if (!admission.admitted) return admission;
+  if (pace.areHandlersStalled) {
+    return refused("too-many", CLOSE.tryAgainLater, "the server has reached limits.unhandledBytes");
+  }
+  return serving.makeRoomForClient() ? admission : refused("too-many", CLOSE.tryAgainLater, NO_MEMORY);
 }
 
 /**

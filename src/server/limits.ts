@@ -63,7 +63,8 @@ export interface ServerLimits {
    * The limit for the messages and requests of all clients whose asynchronous handlers have not finished, in
    * bytes. Each message counts as 1 KiB more than its length. Above half of this limit, the server stops reading
    * from clients that have more than 32 KiB unhandled. At the limit, it closes such clients with 1008 if another
-   * message arrives. Default: an eighth of the memory, but at most 512 MiB.
+   * message arrives. Above twice the limit, it refuses new clients.
+   * Default: an eighth of the memory, but at most 512 MiB.
    */
   readonly unhandledBytes?: number | false | undefined;
 }

@@ -160,8 +160,7 @@ const ROOMS: readonly Room[] = [
 /** Files that use the API of one runtime. Other files must load them with `import()`. */
 const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] = [
   {
-    files:
-      /^src\/server\/sockets\/(bun|bun_accept|bun_lingering|certificate|node|node_accept|ws_\w+|descriptors)\.ts$/,
+    files: /^src\/server\/sockets\/(bun|bun_accept|certificate|node|node_accept|ws_\w+|descriptors)\.ts$/,
     because: "servers: Bun.serve and node:http, and how many connections the system allows",
   },
   { files: /^src\/raft\/(storage|witness)\/sqlite(_\w+)?\.ts$/, because: "storage that uses node:sqlite" },

@@ -5,6 +5,7 @@
 import { ownBytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
+import { FlotillaError } from "../../lib/errors.ts";
 import type { LingeringBuffers } from "./bun_lingering.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
@@ -212,7 +213,7 @@ class BunSocket implements RawSocket {
   send(data: string | Uint8Array<ArrayBuffer>): boolean {
     if (this.#ws.readyState !== WebSocket.OPEN) return false;
     if (!this.#isNode && !this.#lingering.allows(this.#seenBytes + data.length)) {
-      throw new Error("the send buffers of closed sockets fill the memory");
+      throw new FlotillaError("backpressure", "the send buffers of closed sockets fill the memory");
     }
     const turn = this.#corks.turn();
     if (this.#held === undefined && this.#turn !== turn) {

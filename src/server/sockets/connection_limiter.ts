@@ -3,6 +3,7 @@ import { memoryBytes } from "../../lib/memory.ts";
 import { RateLimit, RateLimits } from "../../link/rate_limit.ts";
 import type { ClientSettings, RemoteAddress } from "../contract.ts";
 import { errorResponse } from "../errors.ts";
+import { Pace } from "./pace.ts";
 
 /** The maximum number of addresses whose connection rate is tracked. */
 const ADDRESSES_MAX = 10_000;
@@ -30,6 +31,7 @@ export interface ClosedSockets {
 /** Counts a listener's clients and enforces the connection limits before any other work is done. */
 export class ConnectionLimiter {
   readonly closedSockets: ClosedSockets | undefined;
+  readonly pace: Pace;
   readonly #settings: ClientSettings;
   readonly #connectionsMax: number;
   readonly #networks = new Map<string, number>();
@@ -40,6 +42,7 @@ export class ConnectionLimiter {
 
   constructor(settings: ClientSettings, connectionsMax: number, closedSockets?: ClosedSockets) {
     this.closedSockets = closedSockets;
+    this.pace = new Pace(settings.clock, settings.limits);
     this.#settings = settings;
     this.#connectionsMax = connectionsMax;
     const perSecond = settings.limits.newConnectionsPerSecond;
@@ -49,10 +52,14 @@ export class ConnectionLimiter {
   /** Counts a new client, or returns an error response if a connection limit has been reached. */
   enter(client: RemoteAddress): Visit | Response {
     const { limits, proxies, clock } = this.#settings;
-    if (
-      this.#connections >= this.#connectionsMax || this.closedSockets?.hasRoom(this.#connections) === false
-    ) {
+    if (this.#connections >= this.#connectionsMax) {
       return this.#refusal(503, "connections", this.#connectionsMax, client);
+    }
+    if (this.closedSockets?.hasRoom(this.#connections) === false) {
+      return this.#refusal(503, "connections, counting recently closed ones", this.#connectionsMax, client);
+    }
+    if (this.pace.areHandlersStalled) {
+      return this.#refusal(503, "unhandledBytes", limits.unhandledBytes, client);
     }
     const network = proxies.mayBeProxy(client) ? undefined : networkOf(client.address);
     if (network !== undefined) {

@@ -4,7 +4,6 @@ import type { ClientSettings } from "../contract.ts";
 import { LingeringBuffers } from "./bun_lingering.ts";
 import type { WantedUpgrade } from "./exchange.ts";
 import type { ConnectionLimiter } from "./connection_limiter.ts";
-import { Pace } from "./pace.ts";
 import { HEARTBEAT_CHECKS, type RawSocket, ServerSocket } from "./server_socket.ts";
 
 /** How long clients may take to answer the close frame when the listener closes. */
@@ -25,7 +24,6 @@ export class OpenSockets {
   readonly lingeringBuffers: LingeringBuffers;
   readonly #settings: ClientSettings;
   readonly #limiter: ConnectionLimiter;
-  readonly #pace: Pace;
   readonly #sockets = new Set<ServerSocket>();
   /** All sockets, divided into `SHARES` groups. Each tick of the heartbeat timer checks one group. */
   readonly #shares: readonly Set<ServerSocket>[] = Array.from({ length: SHARES }, () => new Set());
@@ -40,12 +38,11 @@ export class OpenSockets {
     this.lingeringBuffers = new LingeringBuffers(settings.clock);
     this.#settings = settings;
     this.#limiter = limiter;
-    this.#pace = new Pace(settings.clock, settings.limits);
   }
 
   /** Adds a socket that has just opened. The adapter must then call `start()` of the returned socket. */
   adopt(raw: RawSocket, upgrade: WantedUpgrade): ServerSocket {
-    const socket = new ServerSocket(raw, upgrade, this.#settings, this.#pace, this.#onEnd);
+    const socket = new ServerSocket(raw, upgrade, this.#settings, this.#limiter.pace, this.#onEnd);
     this.#sockets.add(socket);
     this.#shares[this.#nextShare]?.add(socket);
     this.#nextShare = (this.#nextShare + 1) % SHARES;
@@ -96,7 +93,7 @@ export class OpenSockets {
   #emptied(): void {
     this.#heartbeat?.cancel();
     this.#heartbeat = undefined;
-    this.#pace.stop();
+    this.#limiter.pace.stop();
     this.#onEmpty?.();
   }
 }

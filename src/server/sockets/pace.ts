@@ -73,6 +73,14 @@ export class Pace {
     return this.unhandledMemory.used > this.unhandledMemory.bytesMax / 2;
   }
 
+  /**
+   * Whether new clients must be refused. Each connection may exceed `unhandledMemory` a little, and its handlers
+   * outlive it. Clients that keep reconnecting could otherwise fill the memory.
+   */
+  get areHandlersStalled(): boolean {
+    return this.unhandledMemory.used > 2 * this.unhandledMemory.bytesMax;
+  }
+
   /** Whether the pending handlers take more memory than a full backlog. */
   get hasTooManyHandlers(): boolean {
     return this.unhandledMessages * HANDLER_BYTES > this.backlogMemory.bytesMax;
