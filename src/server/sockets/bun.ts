@@ -1,9 +1,9 @@
 /**
- * The adapter for Bun: `Bun.serve` and its ServerWebSocket. The options below turn off three limits of Bun.
+ * The adapter for Bun: `Bun.serve` and its ServerWebSocket. This file turns off three limits of Bun.
  * By default, Bun silently drops messages beyond `backpressureLimit`, ends requests that are silent for 10 s,
  * and refuses bodies above 128 MB.
  */
-import { sleep } from "../../lib/clock.ts";
+import { type Clock, sleep } from "../../lib/clock.ts";
 import { readCertificate } from "../../lib/tls_node.ts";
 import type { AdapterServer, ListenSettings } from "../contract.ts";
 import { type BunSocketHandlers, bunSockets, type BunUpgrader, upgradeRequest } from "./bun_sockets.ts";
@@ -12,7 +12,14 @@ import { errorResponse } from "../errors.ts";
 import { type ServerTls, serverTls, watchCertificate } from "./certificate.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { findRoom } from "./descriptors.ts";
-import { closingResponse, exchange, failureResponse, invalidUrl, notAHandshake } from "./exchange.ts";
+import {
+  closingResponse,
+  exchange,
+  failureResponse,
+  invalidUrl,
+  KEEP_ALIVE_MS,
+  notAHandshake,
+} from "./exchange.ts";
 import { LingeringSockets } from "./bun_lingering.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
 import { decoded, SEGMENTS_MAX } from "./plain_path.ts";
@@ -26,8 +33,15 @@ const POLL_MS = 5;
  * idle timeout, Bun lets a closed client read for another 12 to 16 s. Without one, the client has 0 to 4 s.
  */
 const IDLE_SECONDS = 900;
+/** How long a new connection may take to send the headers of its first request. */
+const FIRST_REQUEST_SECONDS = 10;
+/** How often the idle timeout is restarted while a response is being sent. */
+const RESTART_MS = 1_000;
 
-interface BunServer extends StoppableServer, BunUpgrader {}
+interface BunServer extends StoppableServer, BunUpgrader {
+  /** Restarts the idle timeout of the request's connection. 0 turns it off. */
+  timeout(request: Request, seconds: number): void;
+}
 
 /** A request that has matched a route. */
 interface BunRequest extends Request {
@@ -75,9 +89,9 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       hostname: settings.hostname,
       port,
       tls: certificate && serverTls(certificate),
-      idleTimeout: 0,
+      idleTimeout: FIRST_REQUEST_SECONDS,
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
-      async fetch(given, server) {
+      fetch: withoutTimeout(settings.clock, async (given, server) => {
         const pause = bursts.pause();
         if (pause !== undefined) await pause;
         if (isClosing) return closingResponse();
@@ -108,7 +122,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
         if (upgradeRequest(server, given, answer.upgrade, sockets)) return undefined;
         sockets.abandon(answer.upgrade);
         return notAHandshake();
-      },
+      }),
       // Called when the handler's response cannot be sent.
       error: (thrown) => failureResponse(settings, thrown),
       websocket: bunSockets({
@@ -148,6 +162,24 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       }
       await accepting.stop();
     },
+  };
+}
+
+/**
+ * Suspends a connection's idle timeout until the response has been sent. If the timeout stayed off, a client could
+ * keep a file descriptor forever by never finishing its next request.
+ */
+function withoutTimeout(clock: Clock, fetch: BunServeOptions["fetch"]): BunServeOptions["fetch"] {
+  return (request, server) => {
+    // Bun has no event for the end of a response. After that end, it ignores `timeout()` and reports no address.
+    const restart = (nextMs: number): void => {
+      if (server.requestIP(request) === null) return;
+      server.timeout(request, KEEP_ALIVE_MS / 1_000);
+      clock.timer(nextMs, () => restart(RESTART_MS));
+    };
+    server.timeout(request, 0);
+    // The first check is immediate, so that the timer does not keep a short request in memory.
+    return fetch(request, server).finally(() => restart(0));
   };
 }
 

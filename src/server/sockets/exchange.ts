@@ -13,6 +13,12 @@ import { errorResponse } from "../errors.ts";
 import type { ConnectionLimiter, Visit } from "./connection_limiter.ts";
 import { isPlainPath } from "./plain_path.ts";
 
+/**
+ * How long an idle connection stays open. Load balancers reuse connections for up to 60 s, and answer 502
+ * when the server closes a connection at the moment at which they reuse it. Node's default is 5 s.
+ */
+export const KEEP_ALIVE_MS = 75_000;
+
 /** A WebSocket upgrade that a request handler has asked for. */
 export interface WantedUpgrade extends UpgradeOptions {
   readonly open: OpenSocket;

@@ -15,7 +15,14 @@ import { utf8Length } from "../../lib/utf8_length.ts";
 import type { AdapterServer, ExchangeSettings, ListenSettings } from "../contract.ts";
 import { errorBody } from "../errors.ts";
 import { serverTls, watchCertificate } from "./certificate.ts";
-import { exchange, failureResponse, invalidUrl, notAHandshake, type TcpEnd } from "./exchange.ts";
+import {
+  exchange,
+  failureResponse,
+  invalidUrl,
+  KEEP_ALIVE_MS,
+  notAHandshake,
+  type TcpEnd,
+} from "./exchange.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { ensureTlsBackpressure, guardTlsConnection } from "./deno_tls.ts";
 import { findRoom, type Room } from "./descriptors.ts";
@@ -33,11 +40,6 @@ import { tcpSockets } from "./ws_tcp_socket.ts";
  * value and `heartbeatTimeoutMs`. A request's headers must arrive within two intervals.
  */
 const HEADERS_CHECK_MS_MAX = 30_000;
-/**
- * How long an idle connection stays open. Load balancers reuse connections for up to 60 s, and answer 502
- * when the server closes a connection at the moment at which they reuse it. Node's default is 5 s.
- */
-const KEEP_ALIVE_MS = 75_000;
 /**
  * How long a TLS handshake may take on Deno, unless `heartbeatTimeoutMs` is shorter. Deno (2.9.5) keeps a connection
  * that closes before its handshake in memory until this timeout. With the default of two minutes, an attacker could
