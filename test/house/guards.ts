@@ -759,7 +759,8 @@ const PROTECTIONS: readonly Guard[] = [
     guard: "!isBroken && this.#seenBytes > 0",
     instead: "false",
     testFile: "test/server/lingering_sockets.test.ts",
-    testName: "no client gets a long send buffer for 16 s while closed sockets fill the memory",
+    testName:
+      "for 16 s after closed sockets have filled the memory, the server drops clients that are sent a long message",
   },
   {
     harm: "clients block another node by asking for the members of many large channels",

@@ -1,4 +1,4 @@
-/** `Bun.serve` has one timeout for each connection. `listen()` must let it run between requests, but not during one. */
+/** Tests that an HTTP connection on Bun times out between requests, but not while a request is being answered. */
 import net from "node:net";
 import { describe, expect, test } from "bun:test";
 import { listen } from "../../mod.ts";
@@ -6,7 +6,7 @@ import { utf8 } from "../../src/lib/bytes.ts";
 import type { Listener, ListenOptions } from "../../src/server/contract.ts";
 import { until } from "../support/until.ts";
 
-/** Bun checks timeouts every four seconds, so a shorter timeout could expire immediately. */
+/** The test caps all timeouts at this value. Bun's timer ticks every 4 s, so the value must be above 4. */
 const SECONDS_MAX = 5;
 
 async function listenWithShortTimeouts(fetch: ListenOptions["fetch"]): Promise<Listener> {

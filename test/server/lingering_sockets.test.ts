@@ -81,7 +81,7 @@ describe.skipIf(!("Bun" in globalThis))("closed sockets on Bun", () => {
     await until("the socket has closed", () => served.closes.length === 1);
   }
 
-  test("no client gets a long send buffer for 16 s while closed sockets fill the memory", async () => {
+  test("for 16 s after closed sockets have filled the memory, the server drops clients that are sent a long message", async () => {
     await start(0.8);
     await abandonDownload();
     await clock.advance(15_000);
@@ -100,13 +100,13 @@ describe.skipIf(!("Bun" in globalThis))("closed sockets on Bun", () => {
     await until("the message has arrived", () => received.length === 1);
   });
 
-  test("the send buffers of closed sockets do not count while enough memory is free", async () => {
+  test("clients still get long messages after an abandoned download if enough memory is free", async () => {
     await start(0.7);
     await abandonDownload();
     expect((await download()).isSent).toBe(true);
   });
 
-  test("the send buffer of a broken connection does not count", async () => {
+  test("clients still get long messages after another client has reset its connection during a download", async () => {
     await start(0.8);
     await abandonDownload((client) => client.destroy());
     expect((await download()).isSent).toBe(true);

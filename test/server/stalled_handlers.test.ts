@@ -1,4 +1,4 @@
-/** Each connection may exceed `limits.unhandledBytes` a little, so clients that keep reconnecting must be stopped. */
+/** Tests that a client cannot bypass `limits.unhandledBytes` by reconnecting. */
 import { afterEach, expect, test } from "bun:test";
 import { acceptor, bunSockets, serve } from "../../mod.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";

@@ -171,7 +171,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
  */
 function withoutTimeout(clock: Clock, fetch: BunServeOptions["fetch"]): BunServeOptions["fetch"] {
   return (request, server) => {
-    // Bun has no event for the end of a response. After that end, it ignores `timeout()` and reports no address.
+    // Bun has no event for the end of a response. Once the response has ended, `requestIP()` returns null.
     const restart = (nextMs: number): void => {
       if (server.requestIP(request) === null) return;
       server.timeout(request, KEEP_ALIVE_MS / 1_000);

@@ -1,7 +1,7 @@
 /**
- * `Bun.serve` keeps a closed socket, with its unfinished message and its send buffer, until the client ends the TCP
- * connection. Bun cannot terminate such a socket, and does not report when it frees one. Honest clients disconnect at
- * once, so the limits in this file apply only if the process really uses much memory.
+ * `Bun.serve` keeps a closed socket, with its unfinished message and its send buffer, for up to `LINGER_MS`. Bun
+ * cannot terminate such a socket, and does not report when it frees one. An honest client ends its TCP connection
+ * at once, which frees the socket. So the limits in this file apply only while the process is short of memory.
  */
 import type { Clock } from "../../lib/clock.ts";
 import { Deque } from "../../lib/deque.ts";
@@ -18,62 +18,79 @@ const BUFFERS_SHARE_MAX = 1 / 8;
 /** A send buffer may always grow to this size, which is twice the default of `sinkBytesMax`. */
 const SHORT_BUFFER_BYTES = 524_288;
 
-/** Counts closed sockets as connections, because each may hold a message of the maximum size. */
+/** Counts closed sockets towards `limits.connections`, because each may still hold an unfinished message. */
 export class LingeringSockets implements ClosedSockets {
-  readonly #settings: ClientSettings;
+  readonly #messageBytesMax: number;
   readonly #socketsMax: number;
   readonly #bytesMax = memoryBytes() * MEMORY_SHARE_MAX;
-  /** When each socket was closed, oldest first. */
-  readonly #closedAt = new Deque<number>();
+  readonly #sockets: SlidingWindow;
 
   constructor(settings: ClientSettings) {
-    this.#settings = settings;
+    this.#messageBytesMax = settings.messageBytesMax;
     this.#socketsMax = connectionsInMemory(settings);
+    this.#sockets = new SlidingWindow(settings.clock);
   }
 
   add(): void {
-    this.#closedAt.pushBack(this.#settings.clock.now());
+    this.#sockets.add(1);
   }
 
   hasRoom(connections: number): boolean {
-    const { clock, messageBytesMax } = this.#settings;
-    const freedUpTo = clock.now() - LINGER_MS;
-    while ((this.#closedAt.front() ?? Infinity) <= freedUpTo) this.#closedAt.popFront();
-    if (connections + this.#closedAt.size < this.#socketsMax) return true;
-    return usedMemoryBytes() + connections * messageBytesMax < this.#bytesMax;
+    if (connections + this.#sockets.sum() < this.#socketsMax) return true;
+    return usedMemoryBytes() + connections * this.#messageBytesMax < this.#bytesMax;
   }
 }
 
-/** Counts the send buffers of closed sockets, which no longer count towards `clientBytesMax`. */
+/** Tracks the unsent bytes of closed sockets. `clientBytesMax` covers only open sockets. */
 export class LingeringBuffers {
-  readonly #clock: Clock;
   readonly #memoryBytes = memoryBytes();
+  readonly #bytes: SlidingWindow;
+
+  constructor(clock: Clock) {
+    this.#bytes = new SlidingWindow(clock);
+  }
+
+  add(bytes: number): void {
+    this.#bytes.add(bytes);
+  }
+
+  /**
+   * Whether the send buffer of an open socket may grow to `bytes`. Once the client has closed the socket, the node
+   * can no longer free that buffer.
+   */
+  allows(bytes: number): boolean {
+    if (bytes <= SHORT_BUFFER_BYTES) return true;
+    return this.#bytes.sum() <= this.#memoryBytes * BUFFERS_SHARE_MAX ||
+      usedMemoryBytes() < this.#memoryBytes * MEMORY_SHARE_MAX;
+  }
+}
+
+/** Sums the amounts that were added within the last `LINGER_MS`. */
+class SlidingWindow {
+  readonly #clock: Clock;
   /** Oldest first. */
-  readonly #buffers = new Deque<{ readonly bytes: number; readonly freedAt: number }>();
-  #bytes = 0;
+  readonly #entries = new Deque<{ readonly amount: number; readonly expiresAt: number }>();
+  #sum = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  add(bytes: number): void {
-    this.#forgetFreed();
-    this.#buffers.pushBack({ bytes, freedAt: this.#clock.now() + LINGER_MS });
-    this.#bytes += bytes;
+  add(amount: number): void {
+    this.#dropExpired();
+    this.#entries.pushBack({ amount, expiresAt: this.#clock.now() + LINGER_MS });
+    this.#sum += amount;
   }
 
-  /** Whether the send buffer of an open socket may grow to `bytes`. Its client could close it at any time. */
-  allows(bytes: number): boolean {
-    if (bytes <= SHORT_BUFFER_BYTES) return true;
-    this.#forgetFreed();
-    return this.#bytes <= this.#memoryBytes * BUFFERS_SHARE_MAX ||
-      usedMemoryBytes() < this.#memoryBytes * MEMORY_SHARE_MAX;
+  sum(): number {
+    this.#dropExpired();
+    return this.#sum;
   }
 
-  #forgetFreed(): void {
+  #dropExpired(): void {
     const now = this.#clock.now();
-    while ((this.#buffers.front()?.freedAt ?? Infinity) <= now) {
-      this.#bytes -= this.#buffers.popFront()?.bytes ?? 0;
+    while ((this.#entries.front()?.expiresAt ?? Infinity) <= now) {
+      this.#sum -= this.#entries.popFront()?.amount ?? 0;
     }
   }
 }

@@ -256,7 +256,7 @@ class BunSocket implements RawSocket {
   }
 
   ended(code: number, reason: string): void {
-    // Bun frees a broken connection immediately. It also reports 1006 for a protocol error, but with a reason.
+    // Code 1006 without a reason means that the TCP connection has ended, so Bun has freed the send buffer.
     const isBroken = code === ABNORMAL && reason === "";
     if (!isBroken && this.#seenBytes > 0) this.#lingering.add(this.#seenBytes);
     this.owner.ended(code, reason);

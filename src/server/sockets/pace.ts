@@ -74,8 +74,8 @@ export class Pace {
   }
 
   /**
-   * Whether new clients must be refused. Each connection may exceed `unhandledMemory` a little, and its handlers
-   * outlive it. Clients that keep reconnecting could otherwise fill the memory.
+   * Whether new clients must be refused. Each connection may start a few handlers even if `unhandledMemory` is full.
+   * Handlers keep running after a disconnect, so clients that keep reconnecting could otherwise fill the memory.
    */
   get areHandlersStalled(): boolean {
     return this.unhandledMemory.used > 2 * this.unhandledMemory.bytesMax;
