@@ -7,6 +7,11 @@ export const FRAME_BYTES_MAX = 32_768;
 /** A snapshot pauses while this many bytes are queued on the session's control lane. */
 export const SNAPSHOT_PENDING_BYTES_MAX = 262_144;
 /**
+ * A paused snapshot may still send one piece whenever the lane has carried this many bytes of changes.
+ * Otherwise, steady changes of one table could keep the snapshot of another table paused for ever.
+ */
+export const CHANGE_BYTES_PER_PIECE: number = 4 * FRAME_BYTES_MAX;
+/**
  * Changes pause while this many bytes are queued on that lane. All tables share the lane, so with the same limit as
  * for snapshots, a long snapshot of one table would hold back the changes of the others.
  */

@@ -2,6 +2,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
 import {
+  CHANGE_BYTES_PER_PIECE,
   FRAME_BYTES_MAX,
   LANE_PENDING_BYTES_MAX,
   OUT_OF_TURN_PENDING_BYTES_MAX,
@@ -10,8 +11,15 @@ import {
 import type { ReplicationStats } from "./stats.ts";
 import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
 
-/** For each session, the senders whose changes wait for room on the control lane, longest wait first. */
-const waitingSenders = new WeakMap<Session, Set<ClaimSender>>();
+/** The state of a session's control lane, which the senders of all tables share. */
+interface SharedLane {
+  /** The senders that wait for room on the lane, longest wait first. */
+  readonly waiting: Set<ClaimSender>;
+  /** The total size of the changes sent so far, in bytes. */
+  changeBytes: number;
+}
+
+const sharedLanes = new WeakMap<Session, SharedLane>();
 
 /**
  * Sends this node's own claims to one peer, during one session: first a snapshot in pieces, then the frames
@@ -28,12 +36,14 @@ export class ClaimSender {
   readonly #port: number;
   readonly #claims: Claims;
   readonly #stats: ReplicationStats;
-  readonly #waiting: Set<ClaimSender>;
+  readonly #lane: SharedLane;
   /** The sequence number of the last change that was sent. */
   #number = 0;
   /** The rest of the snapshot that is being sent. */
   #snapshot: IterableIterator<Claim> | undefined;
   #snapshotWanted = true;
+  /** Once `SharedLane.changeBytes` reaches this value, the snapshot's next piece has the same priority as changes. */
+  #pieceDueAt = 0;
   /** The sequence number of the change that the peer was last asked to confirm. */
   #toConfirm = 0;
 
@@ -42,8 +52,8 @@ export class ClaimSender {
     this.#port = port;
     this.#claims = claims;
     this.#stats = stats;
-    this.#waiting = waitingSenders.get(session) ?? new Set();
-    waitingSenders.set(session, this.#waiting);
+    this.#lane = sharedLanes.get(session) ?? { waiting: new Set(), changeBytes: 0 };
+    sharedLanes.set(session, this.#lane);
   }
 
   /**
@@ -65,26 +75,33 @@ export class ClaimSender {
    */
   pump(): boolean {
     const { log } = this.#claims;
-    const [next = this] = this.#waiting;
+    const [next = this] = this.#lane.waiting;
     const pendingBytesMax = next === this ? LANE_PENDING_BYTES_MAX : OUT_OF_TURN_PENDING_BYTES_MAX;
     while (this.#session.pendingBytes(CONTROL) < pendingBytesMax) {
-      this.#waiting.delete(this);
+      this.#lane.waiting.delete(this);
       if (this.#number < log.number && !this.#snapshotWanted) {
         const frame = log.after(this.#number);
+        this.#lane.changeBytes += frame?.bytes.byteLength ?? 0;
         if (frame === undefined) this.#snapshotWanted = true;
         else if (this.#send(frame.bytes)) this.#number = frame.last;
         else return true;
       } else if (this.#snapshotWanted) {
         if (!this.#begin()) return true;
       } else if (this.#snapshot !== undefined) {
-        if (this.#session.pendingBytes(CONTROL) >= SNAPSHOT_PENDING_BYTES_MAX) return false;
+        if (this.#mustPauseSnapshot) return false;
         if (!this.#continue(this.#snapshot)) return true;
       } else {
         return true;
       }
     }
-    if (this.#number < log.number) this.#waiting.add(this);
-    return this.#number === log.number && !this.#snapshotWanted && this.#snapshot === undefined;
+    const isDone = this.#number === log.number && !this.#snapshotWanted && this.#snapshot === undefined;
+    if (!isDone) this.#lane.waiting.add(this);
+    return isDone;
+  }
+
+  get #mustPauseSnapshot(): boolean {
+    if (this.#lane.changeBytes >= this.#pieceDueAt) return false;
+    return this.#session.pendingBytes(CONTROL) >= SNAPSHOT_PENDING_BYTES_MAX;
   }
 
   /** Sends an encoded heartbeat. Call this only if `pump()` has just returned true. */
@@ -106,6 +123,7 @@ export class ClaimSender {
     this.#snapshotWanted = false;
     this.#number = this.#claims.log.number;
     this.#snapshot = this.#claims.table.claimsOf(this.#claims.self);
+    this.#pieceDueAt = this.#lane.changeBytes + CHANGE_BYTES_PER_PIECE;
     this.#stats.snapshotsSent++;
     return this.#send(encodeFrame({ kind: "snapshot-begin", number: this.#number }));
   }
@@ -115,6 +133,7 @@ export class ClaimSender {
    * has ended.
    */
   #continue(claims: IterableIterator<Claim>): boolean {
+    this.#pieceDueAt = Math.min(this.#pieceDueAt, this.#lane.changeBytes) + CHANGE_BYTES_PER_PIECE;
     const entries = new EntriesWriter();
     entries.beginClaims();
     const empty = entries.bytes;

@@ -3,7 +3,7 @@ import { silentLogger } from "../../src/lib/logger.ts";
 import type { Session } from "../../src/link/contract.ts";
 import { Claims } from "../../src/replica/claims.ts";
 import { Replication } from "../../src/replica/replication.ts";
-import { encodeFrame } from "../../src/replica/wire.ts";
+import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 function sessionWith(nodeId: string): Session {
@@ -76,4 +76,32 @@ test("three tables with a backlog take turns on a congested lane", async () => {
     }
     expect([...new Set(ports)].sort()).toEqual([1, 2, 3]);
   }
+});
+
+test.each([24, 48])("a snapshot ends while another table changes by %i KB a millisecond", async (count) => {
+  const clock = new SimClock();
+  let [pendingBytes, sentAt, hasEnded] = [0, 0, false];
+  // The link carries 24.5 KB a millisecond, and acknowledges them 13 ms later.
+  const session: Session = {
+    ...sessionWith("b"),
+    pendingBytes: () => pendingBytes,
+    send(_lane, port, frame) {
+      pendingBytes += frame.byteLength;
+      sentAt = Math.max(sentAt, clock.now()) + frame.byteLength / 24_500;
+      clock.timer(Math.ceil(sentAt - clock.now()) + 13, () => void (pendingBytes -= frame.byteLength));
+      hasEnded ||= port === 2 && decodeFrame(frame).kind === "snapshot-end";
+      return "sent";
+    },
+  };
+  const context = { nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 };
+  const [busy, quiet] = [new Claims(context), new Claims(context)];
+  const value = "x".repeat(1_000);
+  for (let index = 0; index < 300; index++) quiet.put(`room:${index}`, 1, value);
+  new Replication(1, busy, clock, silentLogger).up(session);
+  for (let ms = 1; ms <= 200; ms++) {
+    for (let index = 0; index < count; index++) busy.put(`${index}`, ms, value);
+    if (ms === 50) new Replication(2, quiet, clock, silentLogger).up(session);
+    await clock.advance(1);
+  }
+  expect(hasEnded).toBe(true);
 });
