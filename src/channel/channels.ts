@@ -287,8 +287,13 @@ export class Channels {
   }
 
   /** Resolves with a channel's members as JSON text for a client. See `MemberLists.forClient`. */
-  membersJson(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
-    return this.#memberLists.forClient(name, sink, checkWanted);
+  membersJson(
+    name: string,
+    sink: ConnectionSink,
+    checkWanted: () => void,
+    isRepeat = false,
+  ): Promise<string> {
+    return this.#memberLists.forClient(name, sink, checkWanted, isRepeat);
   }
 
   /**

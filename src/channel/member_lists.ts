@@ -12,7 +12,12 @@ import type { MemberQueries } from "./member_queries.ts";
  * How many requests of clients the node starts per turn of the event loop. Short lists hardly count towards
  * `TURN_CHARACTERS`, so thousands of clients could otherwise make each turn long.
  */
-const TURN_REQUESTS = 128;
+const TURN_REQUESTS = 1_024;
+/**
+ * A request counts this many times if it has waited for its client's previous request for the same list. If all
+ * requests counted as much, clients that each load their lists once would time out on a node with long turns.
+ */
+const REPEAT_COST = 8;
 /** How many characters of member lists the node encodes before it yields to the event loop. */
 const TURN_CHARACTERS = 1_000_000;
 /**
@@ -93,10 +98,16 @@ export class MemberLists {
    * of the event loop, because their replies can add up to gigabytes.
    *
    * `checkWanted` runs before the query and before the encoding, and must throw if the client has disconnected.
+   * For `isRepeat`, see `REPEAT_COST`.
    */
-  async forClient(name: string, sink: ConnectionSink, checkWanted: () => void): Promise<string> {
+  async forClient(
+    name: string,
+    sink: ConnectionSink,
+    checkWanted: () => void,
+    isRepeat = false,
+  ): Promise<string> {
     checkChannelName(name);
-    await this.#requests.spend(1, sink);
+    await this.#requests.spend(isRepeat ? REPEAT_COST : 1, sink);
     checkWanted();
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);

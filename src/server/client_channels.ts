@@ -275,7 +275,9 @@ export class ClientChannels {
     const turn = async (): Promise<void> => {
       if (!this.#hasEnded) await turns.spend(1);
     };
-    const list = (earlier?.done.then(turn).then(checkRight) ?? turn()).then(() => this.#members(channel));
+    const isRepeat = earlier !== undefined;
+    const ready = earlier?.done.then(turn).then(checkRight) ?? turn();
+    const list = ready.then(() => this.#members(channel, isRepeat));
     const forget = (): void => {
       if (listings.get(channel)?.done === done) listings.delete(channel);
     };
@@ -284,7 +286,7 @@ export class ClientChannels {
     return await list;
   }
 
-  async #members(channel: string): Promise<string> {
+  async #members(channel: string, isRepeat: boolean): Promise<string> {
     const checkConnected = (): void => {
       if (!this.#hasEnded) return;
       throw new FlotillaError(
@@ -293,7 +295,7 @@ export class ClientChannels {
       );
     };
     checkConnected();
-    return await this.#serving.channels.membersJson(channel, this.#sink, checkConnected);
+    return await this.#serving.channels.membersJson(channel, this.#sink, checkConnected, isRepeat);
   }
 
   /**

@@ -378,12 +378,32 @@ describe("a client", () => {
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     await sim.clock.runUntil(() => node.cluster.ready);
     let answered = 0;
-    for (let count = 0; count < 500; count++) {
+    for (let count = 0; count < 3_000; count++) {
       void clientOf(node, `client-${count}`).answer(request(TOPIC.members, "room")).then(() => answered++);
     }
     await sim.clock.runUntil(() => answered > 0);
-    expect(answered).toBeLessThan(300);
-    await sim.clock.runUntil(() => answered === 500);
+    expect(answered).toBeLessThan(2_500);
+    await sim.clock.runUntil(() => answered === 3_000);
+    await sim.stop();
+  });
+
+  test("a node answers the first members() calls of 1,000 clients in one turn, but spreads their repeated calls", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    // Each turn of the event loop takes 100 ms, as on a node with a busy channel.
+    const timer = node.clock.timer.bind(node.clock);
+    node.clock.timer = (delayMs, fire) => timer(delayMs || 100, fire);
+    const clients = Array.from({ length: 1_000 }, (_, index) => clientOf(node, `client-${index}`));
+    let answered = 0;
+    for (const client of [...clients, ...clients]) {
+      void client.answer(request(TOPIC.members, "room")).then(() => answered++);
+    }
+    await sim.clock.advance(50);
+    expect(answered).toBe(1_000);
+    await sim.clock.advance(200);
+    expect(answered).toBeLessThan(1_300);
+    await sim.clock.runUntil(() => answered === 2_000);
     await sim.stop();
   });
 
