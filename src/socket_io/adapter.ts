@@ -420,17 +420,17 @@ function optionsOf({ rooms, except, flags }: Target): BroadcastOptions {
 }
 
 /**
- * Replaces a room name that is an object with an empty object. Socket.IO compares such names by identity, so they
- * match no room of another server. With a name that is too deeply nested, a client could otherwise make `emit()`
- * throw, or hide from `fetchSockets()`.
- *
- * Also replaces `NaN` and `Infinity`, which JSON would turn into the room `null`, and symbols and functions, which
- * it would turn into the room `undefined`.
+ * Replaces a room name that does not survive JSON with an empty object, which matches no room of another server.
+ * Otherwise, an event for the room `NaN`, for example, would reach the room `null`. Throws for a `BigInt`.
  */
 function encodableName(name: string): string {
-  if (typeof name === "number" && !Number.isFinite(name)) return {} as string;
-  if (typeof name === "symbol" || typeof name === "function") return {} as string;
-  return typeof name === "object" && name !== null ? {} as string : name;
+  return typeof name === "string" || survivesJson(name) ? name : {} as string;
+}
+
+function survivesJson(name: unknown): boolean {
+  // A copy of an object is never the same room. Encoding it could also throw, if a client has nested it too deeply.
+  if (typeof name === "object") return name === null;
+  return JSON.parse(JSON.stringify({ name })).name === name;
 }
 
 function wrapRooms(names: Iterable<string>): Rooms {
