@@ -39,7 +39,13 @@ if (!Number.isSafeInteger(STREAM_BYTES) || STREAM_BYTES < 1) {
   console.error(`cannot start: --stream-mib must be a number above 0, not ${values["stream-mib"]}`);
   process.exit(2);
 }
-const demo = new Demo(values.block?.split(",") ?? []);
+const blocked = values.block?.split(",") ?? [];
+const isPair = blocked.length === 2 && RUNTIMES.filter((name) => blocked.includes(name)).length === 2;
+if (values.block !== undefined && !isPair) {
+  console.error(`cannot start: --block must name two of the nodes ${RUNTIMES}, not "${values.block}"`);
+  process.exit(2);
+}
+const demo = new Demo(blocked);
 let isInterrupted = false;
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.on(signal, () => {

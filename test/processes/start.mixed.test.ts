@@ -42,6 +42,16 @@ describe("npm start", () => {
     LIMIT_MS,
   );
 
+  test.each(["deno,nod", "deno", "deno,deno", "bun,deno,node"])(
+    "npm start refuses --block %s, which does not name two nodes",
+    async (names) => {
+      const { code, output } = await start("--block", names);
+      expect(output).toContain(`--block must name two of the nodes bun,deno,node, not "${names}"`);
+      expect(code).toBe(2);
+    },
+    LIMIT_MS,
+  );
+
   test("npm start installs the development packages even if NODE_ENV is production", async () => {
     const cwd = mkdtempSync(`${tmpdir()}/flotilla-start-`);
     using _folder = { [Symbol.dispose]: () => rmSync(cwd, { recursive: true }) };
