@@ -66,9 +66,11 @@ export class DemoNode {
       String(port),
       ...(nodes === "" ? [] : ["--nodes", nodes]),
     ];
+    // With the user's settings, the node could demand an API token, or join the user's real cluster.
+    const env = Object.entries(process.env).filter(([variable]) => !variable.startsWith("FLOTILLA_"));
     const child = spawn(here(`../node_modules/.bin/${name}`), [...before, here(program), ...flags], {
       stdio: ["ignore", "pipe", "pipe"],
-      env: { ...process.env, ...(blocked === undefined ? {} : { BLOCKED_NODE: blocked }) },
+      env: { ...Object.fromEntries(env), ...(blocked === undefined ? {} : { BLOCKED_NODE: blocked }) },
     });
     // Kills the node even if the demonstration crashes, or is interrupted while the node is starting.
     process.once("exit", () => child.kill("SIGKILL"));

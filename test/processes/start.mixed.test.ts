@@ -80,6 +80,14 @@ describe("npm start", () => {
     expect((await demo.ended()).code).toBe(0);
   }, LIMIT_MS);
 
+  test("npm start ignores the environment variables that configure the user's own nodes", async () => {
+    const env = { FLOTILLA_API_TOKEN: "the-token-of-another-cluster-of-this-user" };
+    await using demo = startChild(...commandFor("node", `${ROOT}/examples/start.ts`, []), { env });
+    await demo.waitFor(/one cluster after/);
+    demo.signal("SIGTERM");
+    expect((await demo.ended()).code).toBe(0);
+  }, LIMIT_MS);
+
   test("npm start never chooses the same port for two nodes", async () => {
     const ports: number[] = [];
     while (ports.length < 500) ports.push(await demoPort(ports));
