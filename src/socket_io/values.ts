@@ -94,7 +94,8 @@ function plainOf(value: unknown): unknown {
       "cannot encode an object that inherits from a Buffer but is not one",
     );
   }
-  return "toJSON" in value && typeof value.toJSON === "function" ? value.toJSON() : value;
+  const { toJSON } = value as { toJSON?: unknown };
+  return typeof toJSON === "function" ? toJSON.call(value) : value;
 }
 
 function isBytes(value: object): value is Binary {

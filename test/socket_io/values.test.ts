@@ -49,6 +49,13 @@ describe("values that Socket.IO servers send each other", () => {
     expect(Buffer.isBuffer(copyOf(bytes))).toBe(true);
   });
 
+  test("the toJSON() of a proxy hides the proxy's properties, even next to binary data", () => {
+    const user = new Proxy({ password: "secret" }, {
+      get: (target, key) => key === "toJSON" ? () => "ann" : Reflect.get(target, key),
+    });
+    expect(decodeValue(encodeValue([user, Buffer.of(1)]))).toEqual(["ann", Buffer.of(1)]);
+  });
+
   test("a decoded Buffer is a copy, so a listener that changes it does not affect other servers", () => {
     const encoded = encodeValue(Buffer.from([1, 2]));
     (decodeValue(encoded) as Buffer).fill(0);
