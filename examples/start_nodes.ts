@@ -54,8 +54,11 @@ export class DemoNode {
     blocked: string | undefined,
   ): Promise<DemoNode> {
     // Without `--node-modules-dir`, Deno would download the packages that npm has already installed.
-    const before =
-      { deno: ["run", "-A", "--quiet", "--node-modules-dir=manual"], bun: ["run"], node: [] }[name];
+    const before = {
+      deno: ["run", "-A", "--quiet", "--node-modules-dir=manual"],
+      bun: ["run", "--no-env-file"],
+      node: [],
+    }[name];
     const program = blocked === undefined ? "node.ts" : "blocked_node.ts";
     const nodes = peers.map((peer) => `ws://127.0.0.1:${peer}`).join(",");
     const flags = [

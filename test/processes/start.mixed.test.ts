@@ -82,7 +82,11 @@ describe("npm start", () => {
 
   test("npm start ignores the environment variables that configure the user's own nodes", async () => {
     const env = { FLOTILLA_API_TOKEN: "the-token-of-another-cluster-of-this-user" };
-    await using demo = startChild(...commandFor("node", `${ROOT}/examples/start.ts`, []), { env });
+    const cwd = mkdtempSync(`${tmpdir()}/flotilla-start-`);
+    using _folder = { [Symbol.dispose]: () => rmSync(cwd, { recursive: true }) };
+    // Bun reads this file by default.
+    writeFileSync(`${cwd}/.env`, `FLOTILLA_API_TOKEN=${env.FLOTILLA_API_TOKEN}`);
+    await using demo = startChild(...commandFor("node", `${ROOT}/examples/start.ts`, []), { env, cwd });
     await demo.waitFor(/one cluster after/);
     demo.signal("SIGTERM");
     expect((await demo.ended()).code).toBe(0);
