@@ -64,6 +64,8 @@ export interface SimRaftOptions extends Partial<RaftNodeOptions> {
   readonly disk?: boolean;
   /** The simulated Redis that stores the state of a shared Raft witness. */
   readonly redis?: SimRedis;
+  /** See `RaftNodeContext.isDiscovering`. */
+  readonly isDiscovering?: () => boolean;
 }
 
 type Common = Omit<RaftNodeContext, "openStorage" | "options">;
@@ -150,7 +152,7 @@ export class SimRaftNode {
       random,
       logger,
     });
-    const { nodes = [], disk = false, redis, witness, ...options } = this.options;
+    const { nodes = [], disk = false, redis, witness, isDiscovering, ...options } = this.options;
     const listed = [this.nodeId, ...nodes].filter((nodeId) => nodeId !== witness).sort();
     const common = {
       links,
@@ -161,6 +163,7 @@ export class SimRaftNode {
         options.bootstrapExpect === undefined
           ? { kind: "list", nodeIds: listed, unresolved: [] }
           : { kind: "count", count: options.bootstrapExpect },
+      isDiscovering,
       witness: redis === undefined ? witness : () => redis.records(this.nodeId),
     };
     const raft = witness === this.nodeId

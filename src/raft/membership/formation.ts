@@ -17,7 +17,7 @@ import type { ConfState, RaftId } from "../core/types.ts";
 import type { LogEnd, Plan, PlannedMember } from "../peers/frames.ts";
 import type { Identity } from "../peers/identity.ts";
 import { VOTERS_MAX } from "../options.ts";
-import { listOf, related } from "./strangers.ts";
+import { hasNoList, listOf, related } from "./strangers.ts";
 
 /** The identities of this node and its peers, on which formation decisions are based. */
 export interface Scene {
@@ -61,10 +61,21 @@ export function judgeNewcomer(scene: Scene, hasWitnessProcess = false): Verdict 
     );
   }
   if (formed[0] !== undefined) return waits(`waiting to be added to the cluster of ${formed[0][0]}`);
+  if (hasNoList(scene.own)) return judgeUnlisted(scene);
   const { expects } = scene.own;
   return expects.kind === "list"
     ? judgeList(scene, expects, hasWitnessProcess)
     : judgeCount(scene, expects.count);
+}
+
+/**
+ * Of several nodes without a list, only one forms a cluster, and the others join it. If two did, both could add a
+ * third node, and neither cluster could dissolve any more (strangers.ts).
+ */
+function judgeUnlisted(scene: Scene): Verdict {
+  const rivals = [...scene.peers].filter(([, peer]) => hasNoList(peer)).map(([peerId]) => peerId);
+  const verdict = begin(scene, [scene.nodeId, ...rivals]);
+  return verdict.kind === "form" ? begin(scene, [scene.nodeId]) : verdict;
 }
 
 type Listed = Identity["expects"] & { readonly kind: "list" };

@@ -52,7 +52,8 @@ function compareClusters(own: Identity, other: Identity): number {
   return (own.clusterId ?? "") < (other.clusterId ?? "") ? 1 : -1;
 }
 
-function hasNoList({ expects }: Identity): boolean {
+/** Whether the node would form a cluster by itself. */
+export function hasNoList({ expects }: Identity): boolean {
   return expects.kind === "list" && expects.nodeIds.length + expects.unresolved.length === 1;
 }
 

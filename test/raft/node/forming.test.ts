@@ -8,6 +8,15 @@ function reasonAt(node: SimRaftNode): string {
   return node.raft.view().reason ?? "";
 }
 
+/** Starts nodes without lists. Each looks for running nodes for the given time, as it would at a broker. */
+async function discovering(sim: SimRaft, durationsMs: Record<string, number>): Promise<SimRaftNode[]> {
+  const start = sim.clock.now();
+  for (const [nodeId, ms] of Object.entries(durationsMs)) {
+    await sim.node(nodeId, { isDiscovering: () => sim.clock.now() < start + ms });
+  }
+  return [...sim.nodes];
+}
+
 describe("forming a cluster", () => {
   test("nodes that have each other in their node lists elect one leader and share one replicated map", async () => {
     const sim = new SimRaft(1);
@@ -41,6 +50,27 @@ describe("forming a cluster", () => {
     for (const node of sim.nodes) expect(reasonAt(node)).toBe("waiting for c");
     await sim.node("c", { nodes: ["a", "b"] });
     await sim.led();
+    await sim.stop();
+  });
+
+  test("nodes without lists that discover each other at the same time form only one cluster", async () => {
+    for (let seed = 1; seed <= 10; seed++) {
+      const sim = new SimRaft(seed);
+      const [a] = await discovering(sim, { a: 3_000, b: 3_000, c: 4_000 });
+      await sim.led();
+      expect(a?.raft.view().members.length).toBe(3);
+      expect(sim.nodes.flatMap(({ complaints }) => complaints)).toEqual([]);
+      await sim.stop();
+    }
+  });
+
+  test("a node without a list forms the cluster itself if the node that it waits for dies", async () => {
+    const sim = new SimRaft(1);
+    const [a, b] = await discovering(sim, { a: Infinity, b: 3_000 }) as [SimRaftNode, SimRaftNode];
+    await sim.clock.advance(4_000);
+    expect(reasonAt(b)).toBe("waiting for a to form the cluster");
+    await a.kill();
+    await sim.led([b]);
     await sim.stop();
   });
 
