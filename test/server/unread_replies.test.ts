@@ -6,10 +6,11 @@ import { copyIdentity } from "../../src/server/admission.ts";
 import { opener } from "../../src/server/clients.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
 import { Pace } from "../../src/server/sockets/pace.ts";
-import { ServerSocket } from "../../src/server/sockets/server_socket.ts";
+import { HEARTBEAT_CHECKS, ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
-test("replies that a client does not read pause that client, but do not use up limits.unhandledBytes", async () => {
+/** Connects a client that sends 18,000 requests and reads none of the replies. */
+async function clientWithUnreadReplies() {
   const sim = new SimCluster(3);
   const { cluster } = await sim.node("a", {
     slowConsumer: "drop",
@@ -51,10 +52,28 @@ test("replies that a client does not read pause that client, but do not use up l
     socket.received(encodeRequest({ ...request, number }));
     if (number % 500 === 0) await clock.advance(1_100);
   }
+  return { sim, socket, raw, pace };
+}
+
+test("a client that is paused for its unread replies times out, unless it keeps reading", async () => {
+  const { sim, socket } = await clientWithUnreadReplies();
+  socket.send("x".repeat(100_000));
+  for (let checks = 0; checks < 3 * HEARTBEAT_CHECKS; checks++) {
+    socket.check();
+    socket.drained();
+  }
+  expect(socket.send("")).toBe(true);
+  for (let checks = 0; checks < HEARTBEAT_CHECKS; checks++) socket.check();
+  expect(socket.send("")).toBe(false);
+  await sim.stop();
+});
+
+test("replies that a client does not read pause that client, but do not use up limits.unhandledBytes", async () => {
+  const { sim, socket, raw, pace } = await clientWithUnreadReplies();
   expect([socket.isPaused, pace.unhandledMemory.used]).toEqual([true, 0]);
   raw.bufferedBytes = 0;
   socket.drained();
-  await clock.advance(1);
+  await sim.clock.advance(1);
   expect(socket.isPaused).toBe(false);
   socket.terminate();
   await sim.stop();

@@ -113,6 +113,7 @@ export class ServerSocket implements Socket {
   #rest: Timer | undefined;
   #unhandledMessages = 0;
   #unhandledBytes = 0;
+  #waitingReplies = 0;
   /** Undefined if no message waits. Reading is paused while messages wait. */
   #backlog: Backlog | undefined;
   /** The number of pings since the send buffer was last seen empty. */
@@ -181,12 +182,14 @@ export class ServerSocket implements Socket {
 
   /** Does not use `Pace.unhandledMemory`, because clients that never read could keep that budget full. */
   replyWaits(sent: Promise<void>): void {
-    const count = (bytes: number): void => {
-      this.#unhandledBytes += bytes;
+    const count = (replies: number): void => {
+      this.#waitingReplies += replies;
+      this.#unhandledBytes += replies * UNHANDLED_OVERHEAD_BYTES;
+      this.#silentChecks = 0;
       this.#pauseOrResume();
     };
-    count(UNHANDLED_OVERHEAD_BYTES);
-    void sent.then(() => count(-UNHANDLED_OVERHEAD_BYTES));
+    count(1);
+    void sent.then(() => count(-1));
   }
 
   /** Sends the messages that the adapter has held back. */
@@ -389,11 +392,13 @@ export class ServerSocket implements Socket {
       this.#silentChecks < this.#checksSinceSend;
     if ((this.#wasPaused || isOnlyReceiving) && this.#heartbeat !== undefined) this.send(this.#heartbeat);
     this.#wasPaused = this.#paused;
-    if (this.#silentChecks >= HEARTBEAT_CHECKS) return this.terminate();
-    if (this.#silentChecks !== CHECKS_UNTIL_PING) return;
-    // Restart the timeout if the ping could not be sent or reading is paused. In both cases, no pong can
-    // arrive.
-    if (!this.#raw.ping() || this.#paused) this.#silentChecks = 0;
+    if (this.#silentChecks < CHECKS_UNTIL_PING) return;
+    const cannotPing = this.#silentChecks === CHECKS_UNTIL_PING && !this.#raw.ping();
+    // No pong can arrive while reading is paused. But a client with unread replies can show that it is alive by
+    // reading them.
+    const hasUnreadReplies = this.#waitingReplies > 0 && this.#raw.bufferedBytes > 0;
+    if (cannotPing || (this.#paused && !hasUnreadReplies)) this.#silentChecks = 0;
+    else if (this.#silentChecks >= HEARTBEAT_CHECKS) this.terminate();
   }
 
   #refused(thrown: unknown): void {
