@@ -6,7 +6,7 @@ import type { WebSocket } from "ws";
 import { type Bytes, compactBytes } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/close_codes.ts";
 import type { WantedUpgrade } from "./exchange.ts";
-import { Corks } from "./corks.ts";
+import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { WsSocket } from "./ws_socket.ts";
@@ -46,14 +46,16 @@ class TcpWsSocket extends WsSocket {
     this.#shared = shared;
   }
 
-  override uncork(): void {
+  /** `next` is the message that this socket is about to write, if any. */
+  override uncork(next?: string | Bytes): void {
     if (!this.#corked) return;
     this.#corked = false;
-    this.#shared.frames.forget();
+    this.#shared.frames.forgetExcept(next);
     this.tcp.uncork();
   }
 
   protected override write(data: string | Bytes): void {
+    if (!this.#hasBacklog && this.tcp.writableLength >= BATCH_BYTES_MAX) this.uncork(data);
     if (!this.#corked) {
       this.#corked = true;
       this.#hasBacklog = this.tcp.writableLength > 0;
@@ -134,10 +136,12 @@ class Frames {
 
   /**
    * Clears the cache. Must be called before a socket is flushed: after the flush, the sender may
-   * refill the same array, and the cache would return a stale frame for it.
+   * refill the same array, and the cache would return a stale frame for it. The frame of `unsent` stays, because
+   * its sender still waits.
    */
-  forget(): void {
-    this.#latest = this.#previous = undefined;
+  forgetExcept(unsent: string | Bytes | undefined): void {
+    if (this.#latest?.data !== unsent) this.#latest = undefined;
+    if (this.#previous?.data !== unsent) this.#previous = undefined;
   }
 
   #framed(data: string | Bytes): Framed {
