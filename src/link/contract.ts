@@ -63,6 +63,8 @@ export interface Session {
   datagram(port: number, payload: Uint8Array<ArrayBuffer>): boolean;
   /** Returns how many bytes of frames on this lane the peer has not acknowledged yet. */
   pendingBytes(lane: Lane): number;
+  /** Returns how many bytes of frames this lane has accepted since the session began, counted like `pendingBytes()`. */
+  totalBytes(lane: Lane): number;
 }
 
 export type SendResult = "sent" | "full" | "ended";

@@ -58,6 +58,11 @@ export class LaneSender {
     return this.#queuedOffset - this.#ackedOffset;
   }
 
+  /** How many bytes have been queued since the session began. */
+  get totalBytes(): number {
+    return this.#queuedOffset;
+  }
+
   /** How many fragments have been queued since the session began. */
   get fragments(): number {
     return this.#nextSequence;

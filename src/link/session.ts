@@ -169,6 +169,10 @@ export class LinkSession implements Session {
     return this.#sender(lane).pendingBytes;
   }
 
+  totalBytes(lane: Lane): number {
+    return this.#sender(lane).totalBytes;
+  }
+
   send(lane: Lane, port: number, frame: Bytes, head?: Bytes): SendResult {
     if (!this.#live) return "ended";
     const bytes = head === undefined ? frame.byteLength : head.byteLength + frame.byteLength;

@@ -4,7 +4,7 @@
 export const HEARTBEAT_MS = 2_000;
 /** A frame is sealed once it reaches this many bytes. Its last entry may exceed the limit. */
 export const FRAME_BYTES_MAX = 32_768;
-/** A snapshot pauses while this many bytes are queued on the session's control lane. */
+/** A snapshot pauses while the tables have this many bytes queued on the session's control lane. */
 export const SNAPSHOT_PENDING_BYTES_MAX = 262_144;
 /**
  * A paused snapshot may still send one piece whenever the lane has carried this many bytes of changes.
@@ -12,7 +12,7 @@ export const SNAPSHOT_PENDING_BYTES_MAX = 262_144;
  */
 export const CHANGE_BYTES_PER_PIECE: number = 4 * FRAME_BYTES_MAX;
 /**
- * Changes pause while this many bytes are queued on that lane. All tables share the lane, so with the same limit as
+ * Changes pause while the tables have this many bytes queued. All tables share the lane, so with the same limit as
  * for snapshots, a long snapshot of one table would hold back the changes of the others.
  */
 export const LANE_PENDING_BYTES_MAX: number = SNAPSHOT_PENDING_BYTES_MAX + 4 * FRAME_BYTES_MAX;

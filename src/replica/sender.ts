@@ -1,5 +1,5 @@
 import type { Bytes } from "../lib/bytes.ts";
-import { CONTROL, type Session } from "../link/contract.ts";
+import type { Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
 import {
   CHANGE_BYTES_PER_PIECE,
@@ -8,16 +8,9 @@ import {
   OUT_OF_TURN_PENDING_BYTES_MAX,
   SNAPSHOT_PENDING_BYTES_MAX,
 } from "./options.ts";
+import { SharedLane } from "./shared_lane.ts";
 import type { ReplicationStats } from "./stats.ts";
 import { type Claim, encodeFrame, EntriesWriter } from "./wire.ts";
-
-/** The state of a session's control lane, which the senders of all tables share. */
-interface SharedLane {
-  /** The senders that wait for room on the lane, longest wait first. */
-  readonly waiting: Set<ClaimSender>;
-  /** The total size of the changes sent so far, in bytes. */
-  changeBytes: number;
-}
 
 const sharedLanes = new WeakMap<Session, SharedLane>();
 
@@ -28,11 +21,10 @@ const sharedLanes = new WeakMap<Session, SharedLane>();
  * Claims may change while the snapshot is being sent. The changes are sent before the next piece, so that the
  * peer can apply all frames in the order in which they arrive.
  *
- * Sending pauses while `LANE_PENDING_BYTES_MAX` bytes are queued on the control lane, and a snapshot pauses
- * earlier. If the log drops unsent changes during the pause, the peer gets a new snapshot.
+ * Sending pauses while the tables have `LANE_PENDING_BYTES_MAX` bytes queued on the control lane, and a snapshot
+ * pauses earlier. If the log drops unsent changes during the pause, the peer gets a new snapshot.
  */
 export class ClaimSender {
-  readonly #session: Session;
   readonly #port: number;
   readonly #claims: Claims;
   readonly #stats: ReplicationStats;
@@ -48,11 +40,10 @@ export class ClaimSender {
   #toConfirm = 0;
 
   constructor(session: Session, port: number, claims: Claims, stats: ReplicationStats) {
-    this.#session = session;
     this.#port = port;
     this.#claims = claims;
     this.#stats = stats;
-    this.#lane = sharedLanes.get(session) ?? { waiting: new Set(), changeBytes: 0 };
+    this.#lane = sharedLanes.get(session) ?? new SharedLane(session);
     sharedLanes.set(session, this.#lane);
   }
 
@@ -77,7 +68,7 @@ export class ClaimSender {
     const { log } = this.#claims;
     const [next = this] = this.#lane.waiting;
     const pendingBytesMax = next === this ? LANE_PENDING_BYTES_MAX : OUT_OF_TURN_PENDING_BYTES_MAX;
-    while (this.#session.pendingBytes(CONTROL) < pendingBytesMax) {
+    while (this.#lane.pendingBytes < pendingBytesMax) {
       this.#lane.waiting.delete(this);
       if (this.#number < log.number && !this.#snapshotWanted) {
         const frame = log.after(this.#number);
@@ -101,7 +92,7 @@ export class ClaimSender {
 
   get #mustPauseSnapshot(): boolean {
     if (this.#lane.changeBytes >= this.#pieceDueAt) return false;
-    return this.#session.pendingBytes(CONTROL) >= SNAPSHOT_PENDING_BYTES_MAX;
+    return this.#lane.pendingBytes >= SNAPSHOT_PENDING_BYTES_MAX;
   }
 
   /** Sends an encoded heartbeat. Call this only if `pump()` has just returned true. */
@@ -154,6 +145,6 @@ export class ClaimSender {
   /** Sends a frame. Returns false if the session has ended. */
   #send(frame: Bytes): boolean {
     this.#stats.framesSent++;
-    return this.#session.send(CONTROL, this.#port, frame) !== "ended";
+    return this.#lane.send(this.#port, frame);
   }
 }

@@ -18,7 +18,13 @@ function world(audience: string) {
   const services = new Map<number, LinkService>();
   const sent: Bytes[] = [];
   const send = (_lane: number, _port: number, frame: Bytes): string => (sent.push(frame), "sent");
-  const session = { nodeId: "b", live: true, pendingBytes: () => 0, send } as unknown as Session;
+  const session = {
+    nodeId: "b",
+    live: true,
+    pendingBytes: () => 0,
+    totalBytes: () => 0,
+    send,
+  } as unknown as Session;
   const context = {
     links: {
       nodeId: "a",

@@ -105,6 +105,24 @@ describe("channels", () => {
     await sim.stop();
   });
 
+  test("add() resolves while a peer keeps 7,000 publications in flight", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    b.connect("bob");
+    b.cluster.channel("prices").on("message", () => {});
+    sim.hub.setFaults({ latencyMs: 20 });
+    await sim.clock.advance(100);
+    const publishers = Array.from({ length: 7_000 }, async () => {
+      for (let count = 0; count < 5; count++) await a.cluster.channel("prices").publish("1");
+    });
+    await sim.clock.advance(70);
+    const start = sim.clock.now();
+    await sim.settle(b.cluster.channel("news").add("bob"));
+    const waitedMs = sim.clock.now() - start;
+    await sim.settle(Promise.all(publishers));
+    expect(waitedMs).toBeLessThan(100);
+  });
+
   /** Makes `count` changes of 1 KB each to the table of members. */
   function changeInfo({ cluster }: SimClusterNode, connectionId: string, count: number): void {
     for (let index = 0; index < count; index++) {

@@ -17,7 +17,12 @@ async function withLateAnnouncements(): Promise<{ it: World; a: Node; b: Node; l
   it.network.joinAll();
   await it.clock.advance(5);
   const sessions = ["b", "c"].map((nodeId) => a.links.session(nodeId) as FakeSession);
-  for (const session of sessions) session.pendingBytes = () => LANE_PENDING_BYTES_MAX;
+  // From now on, each frame is large enough to fill the lane, and stays unacknowledged.
+  for (const session of sessions) {
+    session.pendingBytes = session.totalBytes = (lane) => session.sentFrames[lane] * LANE_PENDING_BYTES_MAX;
+  }
+  a.register("filler");
+  await it.clock.advance(5);
   return { it, a, b, letGo: () => sessions.forEach((session) => session.pendingBytes = () => 0) };
 }
 

@@ -283,6 +283,7 @@ test("if several nodes announced the same raftId, PeerTable returns the node tha
     send: () => "sent",
     datagram: () => true,
     pendingBytes: () => 0,
+    totalBytes: () => 0,
   });
   const [before, after] = [session("b"), session("a")];
   table.up(before);

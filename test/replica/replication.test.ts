@@ -7,7 +7,7 @@ import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 function sessionWith(nodeId: string): Session {
-  return { nodeId, pendingBytes: () => 0, send: () => "sent" } as unknown as Session;
+  return { nodeId, pendingBytes: () => 0, totalBytes: () => 0, send: () => "sent" } as unknown as Session;
 }
 
 test("confirmed() resolves only when every peer has either confirmed or gone down", async () => {
@@ -43,20 +43,22 @@ test("a fast link carries a snapshot at 40 MB a second, so that a new node can l
     return "sent";
   };
   const pendingBytes = (): number => sentBytes - acknowledgedBytes;
-  replication.up({ nodeId: "b", pendingBytes, send } as unknown as Session);
+  replication.up({ nodeId: "b", pendingBytes, totalBytes: () => sentBytes, send } as unknown as Session);
   await clock.advance(50);
   expect(acknowledgedBytes).toBeGreaterThan(2_000_000);
 });
 
 test("three tables with a backlog take turns on a congested lane", async () => {
   const clock = new SimClock();
-  let pendingBytes = 0;
+  let [pendingBytes, totalBytes] = [0, 0];
   const ports: number[] = [];
   const session: Session = {
     ...sessionWith("b"),
     pendingBytes: () => pendingBytes,
+    totalBytes: () => totalBytes,
     send(_lane, port, frame) {
       pendingBytes += frame.byteLength;
+      totalBytes += frame.byteLength;
       ports.push(port);
       return "sent";
     },
@@ -80,13 +82,15 @@ test("three tables with a backlog take turns on a congested lane", async () => {
 
 test.each([24, 48])("a snapshot ends while another table changes by %i KB a millisecond", async (count) => {
   const clock = new SimClock();
-  let [pendingBytes, sentAt, hasEnded] = [0, 0, false];
+  let [pendingBytes, totalBytes, sentAt, hasEnded] = [0, 0, 0, false];
   // The link carries 24.5 KB a millisecond, and acknowledges them 13 ms later.
   const session: Session = {
     ...sessionWith("b"),
     pendingBytes: () => pendingBytes,
+    totalBytes: () => totalBytes,
     send(_lane, port, frame) {
       pendingBytes += frame.byteLength;
+      totalBytes += frame.byteLength;
       sentAt = Math.max(sentAt, clock.now()) + frame.byteLength / 24_500;
       clock.timer(Math.ceil(sentAt - clock.now()) + 13, () => void (pendingBytes -= frame.byteLength));
       hasEnded ||= port === 2 && decodeFrame(frame).kind === "snapshot-end";

@@ -68,6 +68,7 @@ class FakeSession implements Session {
   }
 
   readonly pendingBytes = (): number => 0;
+  readonly totalBytes = (): number => 0;
 }
 
 class FakeHost implements LegHost {

@@ -15,6 +15,7 @@ interface LaneState {
   readonly frames: { port: number; frame: Bytes; arrivesAt: number }[];
   /** The total size of unacknowledged frames, in bytes. */
   pendingBytes: number;
+  totalBytes: number;
   refused: boolean;
 }
 
@@ -34,7 +35,12 @@ export class FakeSession implements Session {
   tamper: (frame: Bytes) => Bytes | undefined = (frame) => frame;
   readonly owner: FakeLinks;
   readonly #network: FakeNetwork;
-  readonly #lanes: readonly LaneState[] = LANES.map(() => ({ frames: [], pendingBytes: 0, refused: false }));
+  readonly #lanes: readonly LaneState[] = LANES.map(() => ({
+    frames: [],
+    pendingBytes: 0,
+    totalBytes: 0,
+    refused: false,
+  }));
   #held = false;
 
   constructor(network: FakeNetwork, owner: FakeLinks, nodeId: string) {
@@ -54,6 +60,7 @@ export class FakeSession implements Session {
     this.sentFrames[lane]++;
     this.sentBytes += frame.byteLength;
     state.pendingBytes += frame.byteLength;
+    state.totalBytes += frame.byteLength;
     this.mostPendingBytes = Math.max(this.mostPendingBytes, state.pendingBytes);
     const now = this.#network.clock.now();
     const arrivesAt = Math.max(now + this.#network.delayMs(), state.frames.at(-1)?.arrivesAt ?? 0);
@@ -68,6 +75,10 @@ export class FakeSession implements Session {
 
   pendingBytes(lane: Lane): number {
     return this.#lane(lane).pendingBytes;
+  }
+
+  totalBytes(lane: Lane): number {
+    return this.#lane(lane).totalBytes;
   }
 
   /** Stops the delivery of frames until `release()` is called. */
