@@ -31,8 +31,11 @@ export const BEHIND_POLL_MS = 5;
  * registrations. A peer that needs older changes gets a snapshot of all claims.
  */
 export const LOG_BYTES_MAX = 8_388_608;
-/** The maximum number of frames that the change log retains for lagging peers. */
-export const LOG_FRAMES_MAX = 4_096;
+/**
+ * The maximum number of frames that the change log retains for lagging peers. A loop that awaits each change makes
+ * one frame per change. Each frame takes about 300 bytes in addition to its content.
+ */
+export const LOG_FRAMES_MAX = 32_768;
 /**
  * The maximum number of unfinished snapshots kept per peer. If a peer starts more, this node drops the claims
  * from the oldest snapshots.

@@ -123,6 +123,18 @@ describe("channels", () => {
     expect(waitedMs).toBeLessThan(100);
   });
 
+  test("10,000 members that are removed one after another leave at once on the other nodes", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    const room = a.cluster.channel("room:1");
+    const ids = Array.from({ length: 10_000 }, (_, index) => `${index}`);
+    for (const id of ids) a.connect(id);
+    await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+    for (const id of ids) await room.remove(id);
+    await sim.clock.advance(100);
+    expect((await sim.settle(b.cluster.channel("room:1").members())).length).toBe(0);
+  });
+
   /** Makes `count` changes of 1 KB each to the table of members. */
   function changeInfo({ cluster }: SimClusterNode, connectionId: string, count: number): void {
     for (let index = 0; index < count; index++) {
