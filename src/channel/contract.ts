@@ -233,10 +233,19 @@ export function infoOf(options: MemberOptions): string | undefined {
   checkObject(options);
   const { info } = options;
   if (info === undefined) return undefined;
+  // Stops early, because one client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
+  let bytesMin = 0;
+  function count(this: unknown, key: string, value: unknown): unknown {
+    if (value === undefined || typeof value === "function" || typeof value === "symbol") return value;
+    bytesMin += 1 + (Array.isArray(this) ? 0 : key.length) + (typeof value === "string" ? value.length : 0);
+    if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
+    return value;
+  }
   let text: string | undefined;
   try {
-    text = JSON.stringify(info);
+    text = JSON.stringify(info, count);
   } catch (cause) {
+    if (bytesMin > INFO_BYTES_MAX) throw cause;
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
   }
   if (text === undefined) {
@@ -244,6 +253,10 @@ export function infoOf(options: MemberOptions): string | undefined {
   }
   const bytes = utf8Length(text);
   if (bytes <= INFO_BYTES_MAX) return text;
+  throw infoTooLarge(`${bytes}`);
+}
+
+function infoTooLarge(bytes: string): FlotillaError {
   const rule = `info may have at most ${INFO_BYTES_MAX} bytes of JSON, and this one has ${bytes}`;
-  throw new FlotillaError("too-large", `cannot subscribe: ${rule}`);
+  return new FlotillaError("too-large", `cannot subscribe: ${rule}`);
 }

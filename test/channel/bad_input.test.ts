@@ -1,6 +1,7 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, connect, serve, silentLogger } from "../../mod.ts";
+import { infoOf } from "../../src/channel/contract.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberQueries } from "../../src/channel/member_queries.ts";
 import {
@@ -44,6 +45,23 @@ async function useUpBurst(sim: SimCluster, node: SimClusterNode, id: string, byt
   void node.cluster.routeMessage(id, "x".repeat(bytes));
   await sim.clock.advance(SLOW_MS);
 }
+
+describe("a member's info", () => {
+  test("an oversized info is refused without being encoded to its end", () => {
+    const long = "x".repeat(1_000_000);
+    const end = { toJSON: (): void => void ends++ };
+    let ends = 0;
+    for (const start of [long, { [long]: 1 }, new Array(100_000).fill(0)]) {
+      expect(() => infoOf({ info: [start, end] })).toThrow("at most 1024 bytes");
+    }
+    expect(ends).toBe(0);
+  });
+
+  test("array indexes and omitted properties do not count towards the size of an info", () => {
+    expect(infoOf({ info: new Array(511).fill(0) })?.length).toBe(1_023);
+    expect(infoOf({ info: { ["x".repeat(2_000)]: undefined } })).toBe("{}");
+  });
+});
 
 describe("a client", () => {
   test("a client may subscribe to 1,000 channels, gets an error for each further channel, and stays connected", async () => {

@@ -705,6 +705,14 @@ const PROTECTIONS: readonly Guard[] = [
       "if a client watches many large channels at once, a node reads their members over several turns",
   },
   {
+    harm: "a client with an oversized info blocks the node with a burst of subscriptions",
+    file: "src/channel/contract.ts",
+    guard: "JSON.stringify(info, count)",
+    instead: "JSON.stringify(info)",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "an oversized info is refused without being encoded to its end",
+  },
+  {
     harm: "the snapshot of the members holds back new subscriptions and routes",
     file: "src/replica/sender.ts",
     guard: "if (this.#mustPauseSnapshot) return false;",
