@@ -392,6 +392,17 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await shows(lea, "Reconnected. Some messages may be missing here, even your own.");
   }, PATIENCE_MS);
 
+  test("the sign-in form shows an error if its server has crashed", async () => {
+    const env = { PORTS: `${await freePort()}` };
+    const server = startChild(...commandFor("bun", `${ROOT}/examples/chat.ts`, []), { env });
+    servers.push(server);
+    await using max = await browser.open((await server.waitFor(/Open (\S+)/))[1] as string);
+    await max.page.getByPlaceholder("Your name").fill("max");
+    await server.kill();
+    await max.page.keyboard.press("Enter");
+    await shows(max, "This server is not available.");
+  }, PATIENCE_MS);
+
   test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
