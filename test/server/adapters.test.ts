@@ -33,7 +33,7 @@ describe("requests", () => {
   test("idle connections stay open for more than 60 s, because load balancers reuse them for that long", async () => {
     const response = await fetch(`${fixture.listener.url}/http`);
     await response.text();
-    // Bun never closes idle connections, so it does not send the header `keep-alive`.
+    // Bun does not send the header `keep-alive`. See `idle_connections.test.ts` for its timeouts.
     const [, seconds = "Infinity"] = /timeout=(\d+)/.exec(response.headers.get("keep-alive") ?? "") ?? [];
     expect(Number(seconds)).toBeGreaterThan(60);
   });

@@ -50,4 +50,26 @@ describe.skipIf(!("Bun" in globalThis))("HTTP connections on Bun", () => {
     },
     20_000,
   );
+
+  test(
+    "after a file was sent, a connection stays open longer than one that never sent a request",
+    async () => {
+      const listener = await listen({ port: 0, fetch: () => new Response(Bun.file(import.meta.path)) });
+      const open = (): net.Socket => net.connect(listener.port, "127.0.0.1").on("error", () => {}).resume();
+      const request = "GET / HTTP/1.1\r\nhost: x\r\n\r\n";
+      try {
+        const balancer = open();
+        balancer.write(request);
+        await until("the file has arrived", () => balancer.bytesRead > Bun.file(import.meta.path).size);
+        const stranger = open();
+        await until("the server has closed the unused connection", () => stranger.closed, 15_000);
+        const { bytesRead } = balancer;
+        balancer.write(request);
+        await until("the second response has arrived", () => balancer.bytesRead > bytesRead);
+      } finally {
+        await listener.close();
+      }
+    },
+    30_000,
+  );
 });

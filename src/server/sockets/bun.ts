@@ -69,7 +69,11 @@ interface BunServeOptions {
 }
 
 interface BunGlobals {
-  readonly Bun: { serve(options: BunServeOptions): BunServer };
+  readonly Bun: {
+    readonly version: string;
+    readonly semver: { order(first: string, second: string): number };
+    serve(options: BunServeOptions): BunServer;
+  };
 }
 
 export function listenOnBun(settings: ListenSettings): AdapterServer {
@@ -89,7 +93,8 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       hostname: settings.hostname,
       port,
       tls: certificate && serverTls(certificate),
-      idleTimeout: FIRST_REQUEST_SECONDS,
+      // Before 1.5, Bun has a fixed timeout for the first request, and applies this option after it has sent a file.
+      idleTimeout: bun.semver.order(bun.version, "1.5.0") < 0 ? KEEP_ALIVE_MS / 1_000 : FIRST_REQUEST_SECONDS,
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       fetch: withoutTimeout(settings.clock, async (given, server) => {
         const pause = bursts.pause();
