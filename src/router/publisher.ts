@@ -19,7 +19,7 @@ import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts"
 import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, sleep } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
@@ -58,6 +58,11 @@ const UNANSWERED_MAX = 10_000;
  * burst of short publications in a large channel would block the node for many seconds.
  */
 const TURN_COPIES = 40_000;
+/**
+ * Once this many bytes were published to local clients in one turn, `publish()` pauses before it resolves.
+ * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
+ */
+const TURN_BYTES = 131_072;
 /** How often a waiting publication checks whether it can continue, in ms. */
 const PAUSE_MS = 1;
 /**
@@ -142,6 +147,8 @@ export class Publisher implements LinkService {
   #losses = 0;
   /** How many copies of publications this node has passed to outboxes in the current turn. */
   #turnCopies = 0;
+  /** The total length of the publications since the current turn's first copy. Each counts only once. */
+  #turnBytes = 0;
   #stopped = false;
 
   /** Registers the publisher with the links. Must run before the links start. */
@@ -188,6 +195,8 @@ export class Publisher implements LinkService {
       }
     }
     const results = await Promise.all(answers);
+    // With 0 ms, Deno would rarely check its sockets: see `serverClock`.
+    if (this.#turnBytes >= TURN_BYTES) await sleep(this.#context.clock, PAUSE_MS);
     return {
       connections: results.reduce((sum, { connections }) => sum + connections, 0),
       unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,
@@ -401,13 +410,14 @@ export class Publisher implements LinkService {
           outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst", mayUseReserve);
         } else (waiting ??= []).push(connection);
       }
+      if (this.#turnCopies > 0) this.#turnBytes += copies.bytes + head.byteLength;
       remaining = waiting;
       return waiting === undefined ? { connections: tally.accepted, unknown: tally.unknown } : undefined;
     };
   }
 
   #resetAfterTurn(): void {
-    this.#context.clock.timer(0, () => void (this.#turnCopies = 0));
+    this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
   }
 }
 

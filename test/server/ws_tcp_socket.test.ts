@@ -1,7 +1,6 @@
 import type { Socket as TcpSocket } from "node:net";
 import { expect, test } from "bun:test";
 import type { WebSocket } from "ws";
-import { BATCH_BYTES_MAX } from "../../src/server/sockets/corks.ts";
 import { FRAGMENT_BYTES } from "../../src/server/sockets/ws_fragments.ts";
 import { tcpSockets } from "../../src/server/sockets/ws_tcp_socket.ts";
 
@@ -14,31 +13,6 @@ test("a publication is framed once for plain clients and once for SDK clients, e
     wrap({ readyState: 1, OPEN: 1 } as WebSocket, tcp as unknown as TcpSocket).send(data);
   }
   expect([...frames].map((frame) => [...frame])).toEqual([[0x81, 1, 97], [0x82, 1, 7]]);
-});
-
-test("a large batch leaves before the turn ends, and each of its messages is still framed only once", () => {
-  const frames = new Set<Uint8Array>();
-  const wrap = tcpSockets(Infinity);
-  const tcps = [1, 2, 3].map(() => ({
-    writableLength: 0,
-    cork() {},
-    uncork() {
-      this.writableLength = 0;
-    },
-    write(frame: Uint8Array) {
-      frames.add(frame);
-      this.writableLength += frame.length;
-    },
-  }));
-  const sockets = tcps.map((tcp) =>
-    wrap({ readyState: 1, OPEN: 1 } as WebSocket, tcp as unknown as TcpSocket)
-  );
-  for (let count = 0; count < 100; count++) {
-    const data = new Uint8Array(10_000);
-    for (const socket of sockets) socket.send(data);
-  }
-  expect(tcps.filter((tcp) => tcp.writableLength > 2 * BATCH_BYTES_MAX)).toEqual([]);
-  expect(frames.size).toBe(100);
 });
 
 test("short messages behind a long one do not wait for each other's writes", () => {

@@ -1,5 +1,5 @@
 /**
- * A batch of this many bytes is sent before the turn ends. Otherwise, a long loop of publications would fill
+ * On Bun, a batch of this many bytes is sent before the turn ends. Otherwise, a long loop of publications would fill
  * the outbox of a fast client.
  */
 export const BATCH_BYTES_MAX = 131_072;

@@ -6,7 +6,7 @@ import type { WebSocket } from "ws";
 import { type Bytes, compactBytes } from "../../lib/bytes.ts";
 import { CLOSE } from "../../lib/close_codes.ts";
 import type { WantedUpgrade } from "./exchange.ts";
-import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
+import { Corks } from "./corks.ts";
 import type { ServerSocket } from "./server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "./unfinished.ts";
 import { WsSocket } from "./ws_socket.ts";
@@ -46,16 +46,14 @@ class TcpWsSocket extends WsSocket {
     this.#shared = shared;
   }
 
-  /** `next` is the message that this socket is about to write, if any. */
-  override uncork(next?: string | Bytes): void {
+  override uncork(): void {
     if (!this.#corked) return;
     this.#corked = false;
-    this.#shared.frames.forgetExcept(next);
+    this.#shared.frames.forget();
     this.tcp.uncork();
   }
 
   protected override write(data: string | Bytes): void {
-    if (!this.#hasBacklog && this.tcp.writableLength >= BATCH_BYTES_MAX) this.uncork(data);
     if (!this.#corked) {
       this.#corked = true;
       this.#hasBacklog = this.tcp.writableLength > 0;
@@ -136,12 +134,10 @@ class Frames {
 
   /**
    * Clears the cache. Must be called before a socket is flushed: after the flush, the sender may
-   * refill the same array, and the cache would return a stale frame for it. The frame of `unsent` stays, because
-   * its sender still waits.
+   * refill the same array, and the cache would return a stale frame for it.
    */
-  forgetExcept(unsent: string | Bytes | undefined): void {
-    if (this.#latest?.data !== unsent) this.#latest = undefined;
-    if (this.#previous?.data !== unsent) this.#previous = undefined;
+  forget(): void {
+    this.#latest = this.#previous = undefined;
   }
 
   #framed(data: string | Bytes): Framed {
