@@ -1,5 +1,5 @@
 /**
- * `Bun.serve` keeps a closed socket, with its unfinished message and its send buffer, for up to `LINGER_MS`. Bun
+ * `Bun.serve` keeps a closed socket, with its unfinished message and its send buffer: see `LINGER_MS`. Bun
  * cannot terminate such a socket, and does not report when it frees one. An honest client ends its TCP connection
  * at once, which frees the socket. So the limits in this file apply only while the process is short of memory.
  */
@@ -9,7 +9,7 @@ import { memoryBytes, usedMemoryBytes } from "../../lib/memory.ts";
 import type { ClientSettings } from "../contract.ts";
 import { type ClosedSockets, connectionsInMemory } from "./connection_limiter.ts";
 
-/** How long Bun keeps a closed socket whose client does not end the TCP connection. */
+/** How long Bun keeps a closed socket whose client neither reads nor ends the TCP connection. */
 const LINGER_MS = 16_000;
 /** Memory is short if the process uses this share of it. */
 const MEMORY_SHARE_MAX = 0.75;
