@@ -403,6 +403,14 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await shows(max, "This server is not available.");
   }, PATIENCE_MS);
 
+  test("a page shows an error if it cannot connect to any server when it loads", async () => {
+    await using ned = await browser.open(urls[1] as string);
+    const json = { me: "ned", urls: [`ws://127.0.0.1:${await freePort()}/ws`] };
+    await ned.page.route("**/me", (route) => route.fulfill({ json }));
+    await ned.page.reload();
+    await ned.page.getByText("Reload to try again").waitFor();
+  }, PATIENCE_MS);
+
   test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
