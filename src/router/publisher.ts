@@ -19,7 +19,7 @@ import { MESSAGE_MEMORY_BYTES, type SendOutcome } from "../connection/outbox.ts"
 import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/bytes.ts";
-import { type Clock, sleep } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
@@ -45,6 +45,7 @@ import {
 } from "./contract.ts";
 import { CALL_OVERHEAD_BYTES, type Delivery } from "./delivery.ts";
 import { asText } from "./frames.ts";
+import { LoopPauses } from "./loop_pauses.ts";
 
 /** The audience of a broadcast: all connections of a node. */
 export const EVERYONE = "";
@@ -141,6 +142,7 @@ export class Publisher implements LinkService {
   readonly #waiting: ByteBudget;
   /** Counts the memory of all copies that are still in outboxes: see `MEMORY_SHARE`. */
   readonly #share: ByteBudget;
+  readonly #pauses: LoopPauses;
   readonly #origin: number;
   #lastNumber = 0;
   /** How many times this node has lost a peer that may still be running. */
@@ -157,6 +159,7 @@ export class Publisher implements LinkService {
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
     this.#share = new ByteBudget(context.memory.bytesMax / MEMORY_SHARE);
+    this.#pauses = new LoopPauses(context.clock);
     this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
@@ -195,8 +198,9 @@ export class Publisher implements LinkService {
       }
     }
     const results = await Promise.all(answers);
-    // With 0 ms, Deno would rarely check its sockets: see `serverClock`.
-    if (this.#turnBytes >= TURN_BYTES) await sleep(this.#context.clock, PAUSE_MS);
+    if (this.#turnBytes >= TURN_BYTES) this.#pauses.pause();
+    // Counts as one message, because `TURN_COPIES` already limits the work for large audiences.
+    await this.#pauses.afterSend(1);
     return {
       connections: results.reduce((sum, { connections }) => sum + connections, 0),
       unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,

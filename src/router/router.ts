@@ -23,6 +23,7 @@ import type { Delivery } from "./delivery.ts";
 import { Flows, type UndeliveredListener } from "./flows.ts";
 import { decodeClientReply, decodeControl, decodeMessage, encodeClose, RUN, type Run } from "./frames.ts";
 import { LocalDelivery } from "./local_delivery.ts";
+import { LoopPauses } from "./loop_pauses.ts";
 import { PeerCalls } from "./peer_calls.ts";
 
 /** Maps a failed request's outcome to the explanation in its error message. */
@@ -65,6 +66,7 @@ export class ClusterRouter implements LinkService {
   readonly #flows: Flows;
   /** The close requests that await a peer's answer. The answer is true if the peer had the connection. */
   readonly #closes: Requests<boolean>;
+  readonly #pauses: LoopPauses;
   #stopped = false;
 
   /** Registers the router with the links. Must run before the links start. */
@@ -75,6 +77,7 @@ export class ClusterRouter implements LinkService {
     this.#local = new LocalDelivery(links.nodeId, directory, clock, this.#options);
     this.#flows = new Flows(directory, this.#local, this.#peers, clock, this.#options);
     this.#closes = new Requests(clock, CLOSE_REQUESTS_MAX);
+    this.#pauses = new LoopPauses(clock);
     links.register(ROUTER_PORT, this);
   }
 
@@ -330,8 +333,13 @@ export class ClusterRouter implements LinkService {
     return deliveryOf(data, options, this.#clock, this.#options, wants);
   }
 
-  /** Sends a message to its recipients. Calls `finished` when there is an outcome for every recipient. */
-  #send(delivery: Delivery, signal: AbortSignal | undefined, finished: () => void): void {
+  /** Sends a message to its recipients. Calls `resolve` when there is an outcome for every recipient. */
+  #send(delivery: Delivery, signal: AbortSignal | undefined, resolve: () => void): void {
+    const finished = (): void => {
+      const pause = this.#pauses.afterSend(delivery.calls.length);
+      if (pause === undefined) resolve();
+      else void pause.then(resolve);
+    };
     if (delivery.open === 0) return finished();
     delivery.finished = finished;
     if (delivery.isLongerThan(this.#options.messageBytesMax)) return this.#flows.end(delivery, "too-large");
