@@ -238,6 +238,9 @@ export function infoOf(options: MemberOptions): string | undefined {
   function count(this: unknown, key: string, value: unknown): unknown {
     if (value === undefined || typeof value === "function" || typeof value === "symbol") return value;
     bytesMin += 1 + (Array.isArray(this) ? 0 : key.length) + (typeof value === "string" ? value.length : 0);
+    // Otherwise, `JSON.stringify` would first list all indexes of a typed array, which can take a second.
+    const items = ArrayBuffer.isView(value) ? (value as Uint8Array).length : 0;
+    if (items > INFO_BYTES_MAX) bytesMin += items;
     if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
     return value;
   }

@@ -1,5 +1,6 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
@@ -48,6 +49,11 @@ export class ClientRights {
    * channel keeps its key, with the value undefined, so that `renew()` does not report the channel as new.
    */
   #given: Map<string, MemberOptions | undefined>;
+  /**
+   * Set once the client has had an invalid `info`. From then on, one `info` is checked per turn of the event loop,
+   * because refusing a large `Buffer`, or an object with many properties, can take 100 ms.
+   */
+  #infoTurns: PacedJobs | undefined;
 
   constructor(
     serving: Serving,
@@ -196,7 +202,11 @@ export class ClientRights {
     }
     if (answer === true) return {};
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      if (action === "subscribe") infoOf(answer); // throws if the `info` is invalid
+      if (action !== "subscribe") return answer;
+      if (this.#infoTurns !== undefined) {
+        await this.#infoTurns.call(() => ({ result: undefined, cost: this.#hasEnded ? 0 : 1 }));
+      }
+      if (!this.#hasEnded) this.#checkInfo(answer);
       return answer;
     }
     if (answer) {
@@ -207,6 +217,16 @@ export class ClientRights {
       });
     }
     throw refuse("you may not do this");
+  }
+
+  /** Throws if the `info` is invalid. */
+  #checkInfo(options: MemberOptions): void {
+    try {
+      infoOf(options);
+    } catch (thrown) {
+      this.#infoTurns ??= new PacedJobs(this.#serving.clock, 1);
+      throw thrown;
+    }
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

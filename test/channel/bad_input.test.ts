@@ -57,6 +57,32 @@ describe("a member's info", () => {
     expect(ends).toBe(0);
   });
 
+  test("a long typed array in an info is refused by its length", () => {
+    expect(() => infoOf({ info: new Uint8Array(100_000) })).toThrow("at least 100001");
+  });
+
+  test("a client's invalid infos are checked in separate turns, and a valid one is still accepted", async () => {
+    let [turnChecks, turnChecksMax] = [0, 0];
+    function toJSON(): string {
+      if (turnChecks++ === 0) setTimeout(() => turnChecks = 0, 0);
+      turnChecksMax = Math.max(turnChecksMax, turnChecks);
+      return "x".repeat(2_000);
+    }
+    const allAsked = Promise.withResolvers<void>();
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger }, {
+      async authorize({ name }) {
+        if (name === "valid") allAsked.resolve();
+        await allAsked.promise;
+        return { info: name === "valid" ? "Ann" : { toJSON } };
+      },
+    });
+    await using client = await connect(`${node.url}/ws`);
+    const codes = Array.from({ length: 100 }, (_, index) => codeOf(client.channel(`${index}`).subscribe()));
+    await client.channel("valid").subscribe();
+    expect([...new Set(await Promise.all(codes))]).toEqual(["too-large"]);
+    expect(turnChecksMax).toBeLessThan(100);
+  });
+
   test("array indexes and omitted properties do not count towards the size of an info", () => {
     expect(infoOf({ info: new Array(511).fill(0) })?.length).toBe(1_023);
     expect(infoOf({ info: { ["x".repeat(2_000)]: undefined } })).toBe("{}");
