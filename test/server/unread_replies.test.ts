@@ -68,6 +68,20 @@ test("a client that is paused for its unread replies times out, unless it keeps 
   await sim.stop();
 });
 
+test("a paused client counts as alive while it reads the messages before its replies", async () => {
+  const { sim, socket, raw } = await clientWithUnreadReplies();
+  // Node and Deno report no progress until a whole batch is written. The outbox then refills the buffer.
+  raw.send = () => (raw.bufferedBytes = Infinity, true);
+  for (let checks = 0; checks < 3 * HEARTBEAT_CHECKS; checks++) {
+    expect(socket.send("x".repeat(100_000))).toBe(true);
+    socket.check();
+    raw.bufferedBytes = 0;
+    socket.drained();
+  }
+  socket.terminate();
+  await sim.stop();
+});
+
 test("replies that a client does not read pause that client, but do not use up limits.unhandledBytes", async () => {
   const { sim, socket, raw, pace } = await clientWithUnreadReplies();
   expect([socket.isPaused, pace.unhandledMemory.used]).toEqual([true, 0]);

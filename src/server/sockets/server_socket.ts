@@ -347,9 +347,11 @@ export class ServerSocket implements Socket {
   drained(): void {
     if (this.#state !== "open") return;
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
-    // come too late, because the ping is queued behind the buffered data.
-    if (this.#raw.bufferedBytes === 0) this.#bufferedPongs = this.#downloadBytes = 0;
-    else if (this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
+    // come too late, because the ping is queued behind the buffered data. For a paused client, an emptied buffer
+    // counts too, because no pong can arrive.
+    const isEmpty = this.#raw.bufferedBytes === 0;
+    if ((!isEmpty || this.#paused) && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
+    if (isEmpty) this.#bufferedPongs = this.#downloadBytes = 0;
     this.#handle((events) => events.drain?.());
   }
 
