@@ -233,30 +233,49 @@ export function infoOf(options: MemberOptions): string | undefined {
   checkObject(options);
   const { info } = options;
   if (info === undefined) return undefined;
-  // Stops early, because one client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
-  let bytesMin = 0;
-  function count(this: unknown, key: string, value: unknown): unknown {
-    if (value === undefined || typeof value === "function" || typeof value === "symbol") return value;
-    bytesMin += 1 + (Array.isArray(this) ? 0 : key.length) + (typeof value === "string" ? value.length : 0);
-    // Otherwise, `JSON.stringify` would first list all indexes of a typed array, which can take a second.
-    const items = ArrayBuffer.isView(value) ? (value as Uint8Array).length : 0;
-    if (items > INFO_BYTES_MAX) bytesMin += items;
-    if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
-    return value;
-  }
-  let text: string | undefined;
+  let bytesMin: number, text: string | undefined;
   try {
-    text = JSON.stringify(info, count);
+    // One client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
+    bytesMin = jsonBytesMin(info, INFO_BYTES_MAX, []);
+    if (bytesMin <= INFO_BYTES_MAX) text = JSON.stringify(info);
   } catch (cause) {
-    if (bytesMin > INFO_BYTES_MAX) throw cause;
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
   }
+  if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
   if (text === undefined) {
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable");
   }
   const bytes = utf8Length(text);
   if (bytes <= INFO_BYTES_MAX) return text;
   throw infoTooLarge(`${bytes}`);
+}
+
+/**
+ * Returns a lower bound for the length of `value` as JSON, and stops counting above `limit`. A replacer for
+ * `JSON.stringify` could do this too, but would make each valid `info` several times as slow.
+ */
+function jsonBytesMin(value: unknown, limit: number, ancestors: object[]): number {
+  if (typeof value === "string") return 1 + value.length;
+  if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
+  if (typeof value !== "object" || value === null || ancestors.includes(value)) return 1;
+  if (ArrayBuffer.isView(value)) return 1 + ((value as Uint8Array).length ?? 0);
+  const record = value as Record<string, unknown>;
+  if (typeof record.toJSON === "function") return 0;
+  let bytes = 1;
+  ancestors.push(value);
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length && bytes <= limit; index++) {
+      bytes += jsonBytesMin(value[index], limit - bytes, ancestors) || 1;
+    }
+  } else {
+    for (const key of Object.keys(value)) {
+      if (bytes > limit) break;
+      const valueBytes = jsonBytesMin(record[key], limit - bytes, ancestors);
+      if (valueBytes > 0) bytes += key.length + valueBytes;
+    }
+  }
+  ancestors.pop();
+  return bytes;
 }
 
 function infoTooLarge(bytes: string): FlotillaError {

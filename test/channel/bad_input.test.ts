@@ -1,5 +1,6 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
+import { Buffer } from "node:buffer";
 import { type ChannelAccess, connect, serve, silentLogger } from "../../mod.ts";
 import { infoOf } from "../../src/channel/contract.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
@@ -57,8 +58,10 @@ describe("a member's info", () => {
     expect(ends).toBe(0);
   });
 
-  test("a long typed array in an info is refused by its length", () => {
-    expect(() => infoOf({ info: new Uint8Array(100_000) })).toThrow("at least 100001");
+  test("a long typed array or Buffer in an info is refused by its length", () => {
+    for (const info of [new Uint8Array(100_000), Buffer.alloc(100_000)]) {
+      expect(() => infoOf({ info })).toThrow("at least 100001");
+    }
   });
 
   test("a client's invalid infos are checked in separate turns, and a valid one is still accepted", async () => {

@@ -707,8 +707,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client with an oversized info blocks the node with a burst of subscriptions",
     file: "src/channel/contract.ts",
-    guard: "JSON.stringify(info, count)",
-    instead: "JSON.stringify(info)",
+    guard: "jsonBytesMin(info, INFO_BYTES_MAX, [])",
+    instead: "0",
     testFile: "test/channel/bad_input.test.ts",
     testName: "an oversized info is refused without being encoded to its end",
   },
