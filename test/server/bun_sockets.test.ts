@@ -180,3 +180,9 @@ test("a leaving node closes the socket of a peer only after the peer has read th
   bunSockets().pong(webSocket, new Uint8Array(0));
   expect(webSocket.writes.slice(2)).toEqual([[1001]]);
 });
+
+test("bunSockets() refuses a maxPayloadLength that is too low for the packets of other nodes", () => {
+  const withLimit = (maxPayloadLength: number) => bunSockets({ maxPayloadLength });
+  expect(() => withLimit(262_143)).toThrow("limits.messageBytes");
+  expect(withLimit(262_144).maxPayloadLength).toBe(262_144);
+});

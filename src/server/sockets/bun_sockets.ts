@@ -6,6 +6,7 @@ import { ownBytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
+import { PACKET_BYTES_MAX } from "../../transport.ts";
 import type { LingeringBuffers } from "./bun_lingering.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
@@ -123,10 +124,19 @@ function socketOf(ws: BunWebSocket): ServerSocket | undefined {
  * app.route("/", flotillaRoutes(cluster, { authenticate }));
  * Bun.serve({ port: 8080, fetch: app.fetch, websocket: bunSockets() });
  * ```
+ * @throws FlotillaError `invalid-option` if `maxPayloadLength` is below 262,144.
  */
 export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
   own?: Own,
 ): Own & Required<BunSocketHandlers> & { readonly backpressureLimit: number } {
+  const { maxPayloadLength = Infinity } = (own ?? {}) as { maxPayloadLength?: number };
+  if (maxPayloadLength < PACKET_BYTES_MAX) {
+    throw new FlotillaError(
+      "invalid-option",
+      `cannot use the maxPayloadLength ${maxPayloadLength}: other nodes send up to ${PACKET_BYTES_MAX} bytes; ` +
+        "allow at least that many, and limit the messages of clients with limits.messageBytes",
+    );
+  }
   return {
     ...own as Own,
     // 0 disables Bun's backpressure limit. With a limit, Bun silently drops messages when the send buffer is
