@@ -26,7 +26,7 @@ const EXPORTED = {
 };
 
 const requireNode =
-  `// Deno and Bun also report a Node version, but they support everything the package needs.
+  `// Deno and Bun also report a Node version, so skip them. createCluster() checks their own versions.
 const own = globalThis.process?.versions;
 if (own?.node !== undefined && own.bun === undefined && !("Deno" in globalThis)) {
   const needed = "${nodeNeeded}".split(".").map(Number);

@@ -15,6 +15,7 @@ import {
 import { Outboxes } from "./connection/outboxes.ts";
 import { Directory } from "./directory/directory.ts";
 import { loadRedis } from "./lib/redis.ts";
+import { outdatedRuntime } from "./lib/runtime.ts";
 import { ClusterLinks } from "./link/links.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
@@ -40,6 +41,10 @@ export function createCluster(options: ClusterOptions): ServableCluster {
   const resolved = resolveOptions(options);
   const { nodeId, clock, random, logger } = resolved;
   const context = { nodeId, clock, random, logger };
+  const outdated = outdatedRuntime();
+  if (outdated !== undefined) {
+    logger.warn("this runtime is too old, so connections may fail: upgrade it", outdated);
+  }
   const address = new OwnAddress(resolved);
   const transport = createTransport({ ...resolved, advertise: () => address.url }, context);
   const links = new ClusterLinks(transport, linkOptionsOf(resolved), context);

@@ -1,6 +1,6 @@
 interface RuntimeGlobals {
-  readonly Deno?: object;
-  readonly Bun?: object;
+  readonly Deno?: { readonly version?: { readonly deno?: string } };
+  readonly Bun?: { readonly version?: string };
   readonly process?: { readonly versions?: { readonly node?: string } };
   readonly navigator?: { readonly userAgent?: string };
 }
@@ -14,4 +14,18 @@ export function isServerRuntime(): boolean {
   if (deno !== undefined || bun !== undefined) return true;
   // Cloudflare Workers in their Node compatibility mode also report a version of Node.
   return node?.versions?.node !== undefined && navigator?.userAgent !== "Cloudflare-Workers";
+}
+
+/**
+ * Returns the running and the oldest supported version if this Bun or Deno is too old. The npm package checks Node's
+ * version when it is imported: see `scripts/build.mjs`.
+ */
+export function outdatedRuntime(
+  { Deno: deno, Bun: bun }: RuntimeGlobals = globalThis as RuntimeGlobals,
+): { readonly found: string; readonly needed: string } | undefined {
+  const [name, version, oldest] = bun === undefined
+    ? ["Deno", deno?.version?.deno, "2.9.5"]
+    : ["Bun", bun.version, "1.4.5"];
+  if (!version || version.localeCompare(oldest, "en", { numeric: true }) >= 0) return undefined;
+  return { found: `${name} ${version}`, needed: `${name} ${oldest}` };
 }
