@@ -411,6 +411,13 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
     await ned.page.getByText("Reload to try again").waitFor();
   }, PATIENCE_MS);
 
+  test("a page shows an error if its server dies while the page loads", async () => {
+    await using visitor = await browser.open(urls[1] as string);
+    await visitor.page.route("**/me", (route) => route.abort());
+    await visitor.page.reload();
+    await visitor.page.getByText("Reload to try again").waitFor();
+  }, PATIENCE_MS);
+
   test("a sign-in during shutdown does not crash the server", async () => {
     const server = servers[2] as Child;
     const isAnswered = (): Promise<boolean> =>
