@@ -236,7 +236,7 @@ export function infoOf(options: MemberOptions): string | undefined {
   let bytesMin: number, text: string | undefined;
   try {
     // One client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
-    bytesMin = jsonBytesMin(info, INFO_BYTES_MAX, []);
+    bytesMin = jsonBytesMin(jsonValueOf(info, ""), INFO_BYTES_MAX, []);
     if (bytesMin <= INFO_BYTES_MAX) text = JSON.stringify(info);
   } catch (cause) {
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
@@ -260,22 +260,28 @@ function jsonBytesMin(value: unknown, limit: number, ancestors: object[]): numbe
   if (typeof value !== "object" || value === null || ancestors.includes(value)) return 1;
   if (ArrayBuffer.isView(value)) return 1 + ((value as Uint8Array).length ?? 0);
   const record = value as Record<string, unknown>;
-  if (typeof record.toJSON === "function") return 0;
   let bytes = 1;
   ancestors.push(value);
   if (Array.isArray(value)) {
     for (let index = 0; index < value.length && bytes <= limit; index++) {
-      bytes += jsonBytesMin(value[index], limit - bytes, ancestors) || 1;
+      bytes += jsonBytesMin(jsonValueOf(value[index], index), limit - bytes, ancestors) || 1;
     }
   } else {
     for (const key of Object.keys(value)) {
       if (bytes > limit) break;
-      const valueBytes = jsonBytesMin(record[key], limit - bytes, ancestors);
+      const valueBytes = jsonBytesMin(jsonValueOf(record[key], key), limit - bytes, ancestors);
       if (valueBytes > 0) bytes += key.length + valueBytes;
     }
   }
   ancestors.pop();
   return bytes;
+}
+
+/** Applies `toJSON()` as `JSON.stringify` does. Skips a Buffer, whose `toJSON()` would copy all its bytes. */
+function jsonValueOf(value: unknown, key: string | number): unknown {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
+  const { toJSON } = value as { toJSON?: unknown };
+  return typeof toJSON === "function" ? toJSON.call(value, String(key)) : value;
 }
 
 function infoTooLarge(bytes: string): FlotillaError {

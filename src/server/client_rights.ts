@@ -51,7 +51,7 @@ export class ClientRights {
   #given: Map<string, MemberOptions | undefined>;
   /**
    * Set once the client has had an invalid `info`. From then on, one `info` is checked per turn of the event loop,
-   * because refusing an object with many properties, or with a large result of `toJSON()`, is slow.
+   * because refusing an object with many properties, or with an expensive `toJSON()`, is slow.
    */
   #infoTurns: PacedJobs | undefined;
 

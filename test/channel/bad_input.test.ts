@@ -64,6 +64,16 @@ describe("a member's info", () => {
     }
   });
 
+  test("an oversized result of toJSON() is refused without being encoded", () => {
+    const user = { toJSON: () => ({ avatar: Buffer.alloc(100_000) }) };
+    for (const info of [user, { user }, [user]]) expect(() => infoOf({ info })).toThrow("at least 1000");
+  });
+
+  test("each toJSON() in an info gets its key, and only its result counts towards the size", () => {
+    const user = { avatar: "x".repeat(2_000), toJSON: (key: string) => key.toUpperCase() };
+    expect(infoOf({ info: { user, users: [user] } })).toBe('{"user":"USER","users":["0"]}');
+  });
+
   test("a client's invalid infos are checked in separate turns, and a valid one is still accepted", async () => {
     let [turnChecks, turnChecksMax] = [0, 0];
     function toJSON(): string {
