@@ -56,6 +56,8 @@ const TURN_SUBSCRIPTIONS = 100;
 const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
+/** How long one turn may spend on refusing invalid infos. Refusing an object with 60,000 properties takes 14 ms. */
+const TURN_REFUSALS_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
@@ -100,6 +102,8 @@ export class Channels {
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
+  /** Runs the checks of the infos that `authorize` returns. A refusal costs its duration in ms. */
+  readonly infoChecks: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -144,6 +148,7 @@ export class Channels {
       memory.bytesMax / 4,
     );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
+    this.infoChecks = new PacedJobs(clock, TURN_REFUSALS_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);

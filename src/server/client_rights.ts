@@ -1,6 +1,5 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
@@ -49,11 +48,6 @@ export class ClientRights {
    * channel keeps its key, with the value undefined, so that `renew()` does not report the channel as new.
    */
   #given: Map<string, MemberOptions | undefined>;
-  /**
-   * Set once the client has had an invalid `info`. From then on, one `info` is checked per turn of the event loop,
-   * because refusing an object with many properties, or with an expensive `toJSON()`, is slow.
-   */
-  #infoTurns: PacedJobs | undefined;
 
   constructor(
     serving: Serving,
@@ -202,11 +196,7 @@ export class ClientRights {
     }
     if (answer === true) return {};
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      if (action !== "subscribe") return answer;
-      if (this.#infoTurns !== undefined) {
-        await this.#infoTurns.call(() => ({ result: undefined, cost: this.#hasEnded ? 0 : 1 }));
-      }
-      if (!this.#hasEnded) this.#checkInfo(answer);
+      if (action === "subscribe") await this.#checkInfo(answer);
       return answer;
     }
     if (answer) {
@@ -219,14 +209,19 @@ export class ClientRights {
     throw refuse("you may not do this");
   }
 
-  /** Throws if the `info` is invalid. */
-  #checkInfo(options: MemberOptions): void {
-    try {
-      infoOf(options);
-    } catch (thrown) {
-      this.#infoTurns ??= new PacedJobs(this.#serving.clock, 1);
-      throw thrown;
-    }
+  /** Rejects if the `info` is invalid. Skips the check if the client has disconnected in the meantime. */
+  async #checkInfo(options: MemberOptions): Promise<void> {
+    const { clock, channels } = this.#serving;
+    const error = await channels.infoChecks.call(() => {
+      const startedAt = clock.now();
+      try {
+        if (!this.#hasEnded) infoOf(options);
+        return { result: undefined, cost: 0 };
+      } catch (thrown) {
+        return { result: thrown, cost: clock.now() - startedAt };
+      }
+    }, this);
+    if (error !== undefined) throw error;
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

@@ -98,6 +98,7 @@ export interface Serving {
     | "recentCloses"
     | "requestLoad"
     | "rightsBudget"
+    | "infoChecks"
     | "isFull"
     | "isSubscribed"
   >;

@@ -74,26 +74,31 @@ describe("a member's info", () => {
     expect(infoOf({ info: { user, users: [user] } })).toBe('{"user":"USER","users":["0"]}');
   });
 
-  test("a client's invalid infos are checked in separate turns, and a valid one is still accepted", async () => {
-    let [turnChecks, turnChecksMax] = [0, 0];
+  test("slow refusals of many clients' infos are spread over turns, and a valid info is still accepted", async () => {
+    let [spentMs, turnCalls, turnCallsMax, asked] = [0, 0, 0, 0];
+    const clock = { ...systemClock, now: () => systemClock.now() + spentMs };
     function toJSON(): string {
-      if (turnChecks++ === 0) setTimeout(() => turnChecks = 0, 0);
-      turnChecksMax = Math.max(turnChecksMax, turnChecks);
+      spentMs += 20;
+      if (turnCalls++ === 0) clock.timer(0, () => turnCalls = 0);
+      turnCallsMax = Math.max(turnCallsMax, turnCalls);
       return "x".repeat(2_000);
     }
+    const names = ["a", "b", "c", "valid"];
     const allAsked = Promise.withResolvers<void>();
-    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger }, {
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger, clock }, {
       async authorize({ name }) {
-        if (name === "valid") allAsked.resolve();
+        if (++asked === names.length) allAsked.resolve();
         await allAsked.promise;
         return { info: name === "valid" ? "Ann" : { toJSON } };
       },
     });
-    await using client = await connect(`${node.url}/ws`);
-    const codes = Array.from({ length: 100 }, (_, index) => codeOf(client.channel(`${index}`).subscribe()));
-    await client.channel("valid").subscribe();
-    expect([...new Set(await Promise.all(codes))]).toEqual(["too-large"]);
-    expect(turnChecksMax).toBeLessThan(100);
+    await Promise.all(names.map(async (name) => {
+      await using client = await connect(`${node.url}/ws`);
+      const subscribed = client.channel(name).subscribe();
+      if (name === "valid") await subscribed;
+      else expect(await codeOf(subscribed)).toBe("too-large");
+    }));
+    expect(turnCallsMax).toBe(1);
   });
 
   test("array indexes and omitted properties do not count towards the size of an info", () => {
