@@ -4,8 +4,8 @@ import { type Clock, sleep } from "../lib/clock.ts";
 const BUSY_MS_MAX = 20;
 /** With 0 ms, Deno would rarely check its sockets: see `serverClock`. */
 const PAUSE_MS = 1;
-/** The clock is read only once for this many messages, to keep single sends cheap. */
-const MESSAGES_PER_CHECK = 64;
+/** The minimum time between two checks, in ms. A check may set a timer, which is too costly for every send. */
+const CHECK_INTERVAL_MS = 2;
 
 /**
  * Makes an application's loop of awaited sends yield to the event loop. A send that involves no other node can
@@ -13,7 +13,7 @@ const MESSAGES_PER_CHECK = 64;
  */
 export class LoopPauses {
   readonly #clock: Clock;
-  #uncheckedMessages = 0;
+  #checkedAt = -Infinity;
   /** The time of the first check in the current turn of the event loop. */
   #busySince: number | undefined;
   #pause: Promise<void> | undefined;
@@ -23,12 +23,12 @@ export class LoopPauses {
   }
 
   /**
-   * Counts a finished send. If this returns a promise, the send must wait for it before resolving. All sends share
-   * the pause, so that concurrent loops stop together.
+   * Must be called after a send. If this returns a promise, the send must wait for it before resolving.
+   * All sends share the pause, so that concurrent loops stop together.
    */
-  afterSend(messages: number): Promise<void> | undefined {
-    this.#uncheckedMessages += Math.max(messages, 1);
-    if (this.#uncheckedMessages >= MESSAGES_PER_CHECK) this.#check();
+  afterSend(): Promise<void> | undefined {
+    const now = this.#clock.now();
+    if (now - this.#checkedAt >= CHECK_INTERVAL_MS) this.#check(now);
     return this.#pause;
   }
 
@@ -37,9 +37,8 @@ export class LoopPauses {
     this.#pause ??= sleep(this.#clock, PAUSE_MS).then(() => this.#pause = undefined);
   }
 
-  #check(): void {
-    this.#uncheckedMessages = 0;
-    const now = this.#clock.now();
+  #check(now: number): void {
+    this.#checkedAt = now;
     if (this.#busySince === undefined) {
       this.#busySince = now;
       this.#clock.timer(0, () => this.#busySince = undefined);

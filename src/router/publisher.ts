@@ -199,8 +199,7 @@ export class Publisher implements LinkService {
     }
     const results = await Promise.all(answers);
     if (this.#turnBytes >= TURN_BYTES) this.#pauses.pause();
-    // Counts as one message, because `TURN_COPIES` already limits the work for large audiences.
-    await this.#pauses.afterSend(1);
+    await this.#pauses.afterSend();
     return {
       connections: results.reduce((sum, { connections }) => sum + connections, 0),
       unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,

@@ -336,7 +336,7 @@ export class ClusterRouter implements LinkService {
   /** Sends a message to its recipients. Calls `resolve` when there is an outcome for every recipient. */
   #send(delivery: Delivery, signal: AbortSignal | undefined, resolve: () => void): void {
     const finished = (): void => {
-      const pause = this.#pauses.afterSend(delivery.calls.length);
+      const pause = this.#pauses.afterSend();
       if (pause === undefined) resolve();
       else void pause.then(resolve);
     };

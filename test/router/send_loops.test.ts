@@ -11,10 +11,10 @@ const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
 };
 
 for (const [name, send] of Object.entries(SENDS)) {
-  test(`two loops of await ${name} let the node's timers fire`, async () => {
+  test(`two loops of await ${name} let the node's timers fire, even if each call is slow`, async () => {
     let calls = 0;
-    // Each call seems to take at least 1 ms, however fast the machine is.
-    const clock = { ...systemClock, now: () => systemClock.now() + calls };
+    // Each call seems to take at least 100 ms, however fast the machine is.
+    const clock = { ...systemClock, now: () => systemClock.now() + calls * 100 };
     const cluster = createCluster({ nodeId: "a", dev: true, raft: false, clock });
     const listener = await serve(cluster, { port: 0, authenticate: () => ({ connectionId: "alice" }) });
     await cluster.start();
@@ -24,7 +24,7 @@ for (const [name, send] of Object.entries(SENDS)) {
       let hasFired = false;
       setTimeout(() => hasFired = true);
       const loop = async (): Promise<void> => {
-        while (!hasFired && calls++ < 2_000) await send(cluster);
+        while (!hasFired && calls++ < 10) await send(cluster);
       };
       await Promise.all([loop(), loop()]);
       expect(hasFired).toBe(true);
