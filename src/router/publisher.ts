@@ -23,6 +23,7 @@ import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
+import { LoopPauses } from "../lib/loop_pauses.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -45,7 +46,6 @@ import {
 } from "./contract.ts";
 import { CALL_OVERHEAD_BYTES, type Delivery } from "./delivery.ts";
 import { asText } from "./frames.ts";
-import { LoopPauses } from "./loop_pauses.ts";
 
 /** The audience of a broadcast: all connections of a node. */
 export const EVERYONE = "";

@@ -5,6 +5,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
+import { LoopPauses } from "../lib/loop_pauses.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { CONTROL, MESSAGES } from "../link/contract.ts";
@@ -23,7 +24,6 @@ import type { Delivery } from "./delivery.ts";
 import { Flows, type UndeliveredListener } from "./flows.ts";
 import { decodeClientReply, decodeControl, decodeMessage, encodeClose, RUN, type Run } from "./frames.ts";
 import { LocalDelivery } from "./local_delivery.ts";
-import { LoopPauses } from "./loop_pauses.ts";
 import { PeerCalls } from "./peer_calls.ts";
 
 /** Maps a failed request's outcome to the explanation in its error message. */

@@ -7,6 +7,7 @@ import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter } from "../lib/events.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
 import type { Logger } from "../lib/logger.ts";
+import { LoopPauses } from "../lib/loop_pauses.ts";
 import { arrived } from "../lib/outcome.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { CONTROL, STREAMS } from "../link/contract.ts";
@@ -72,12 +73,14 @@ export class ClusterStreams implements LinkService {
   /** By nodeId. */
   readonly #peers = new Map<string, StreamPeer>();
   readonly #directory: Pick<Directory, "isStarted">;
+  readonly #pauses: LoopPauses;
   #stopped = false;
 
   /** Calls `links.register()`, so it must run before `links` is started. */
   constructor({ links, directory, memory, clock, logger, options }: StreamsContext) {
     this.#logger = logger;
     this.#directory = directory;
+    this.#pauses = new LoopPauses(clock);
     this.#stallWatch = new StallWatch(clock);
     this.#local = new LocalStreams(directory, clock, this.#stallWatch, options, memory);
     this.#localPeer = new LocalPeer(links.nodeId, this.#local);
@@ -164,7 +167,9 @@ export class ClusterStreams implements LinkService {
       ? readable.pipeThrough(call.chunker).pipeTo(new WritableStream(call))
       : readable.cancel(call.cancelled.error);
     piped.catch(() => {});
-    return await call.results;
+    const results = await call.results;
+    await this.#pauses.afterSend();
+    return results;
   }
 
   /**

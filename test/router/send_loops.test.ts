@@ -7,6 +7,7 @@ const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
   "routeText() to a local client": (cluster) => cluster.routeText("alice", "hi"),
   "routeText() to a client that has left": (cluster) => cluster.routeText("bob", "hi"),
   "routeTexts() to an empty list": (cluster) => cluster.routeTexts([], "hi"),
+  "routeStream() to a local client": (cluster) => cluster.routeStream("alice", "hi"),
   "publish() in an empty channel": (cluster) => cluster.channel("room").publish("hi"),
 };
 

@@ -1,4 +1,4 @@
-import { type Clock, sleep } from "../lib/clock.ts";
+import { type Clock, sleep } from "./clock.ts";
 
 /** How long a loop of sends may block the event loop before it has to pause, in ms. */
 const BUSY_MS_MAX = 20;
