@@ -4,6 +4,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { isConnectionId } from "../lib/ids.ts";
+import type { LoopPauses } from "../lib/loop_pauses.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
 import { Checksum } from "../lib/checksum.ts";
 import {
@@ -26,6 +27,7 @@ export interface CallingNode {
   readonly clock: Clock;
   readonly directory: Pick<Directory, "lookup" | "resolve">;
   readonly stallWatch: StallWatch;
+  readonly pauses: LoopPauses;
   readonly options: Pick<StreamsOptions, "deliveryTimeoutMs" | "chunkSize">;
   /**
    * Returns the object that sends streams to node `nodeId`, or undefined if there is no session with that
@@ -137,7 +139,9 @@ export class StreamCall implements LegHost {
   }
 
   write(chunk: Bytes): void | Promise<void> {
-    return this.#hasRoom(chunk) ? this.#send(chunk) : this.#sendWhenRoom(chunk);
+    if (!this.#hasRoom(chunk)) return this.#sendWhenRoom(chunk);
+    this.#send(chunk);
+    return this.#node.pauses.afterSend();
   }
 
   /**

@@ -73,14 +73,12 @@ export class ClusterStreams implements LinkService {
   /** By nodeId. */
   readonly #peers = new Map<string, StreamPeer>();
   readonly #directory: Pick<Directory, "isStarted">;
-  readonly #pauses: LoopPauses;
   #stopped = false;
 
   /** Calls `links.register()`, so it must run before `links` is started. */
   constructor({ links, directory, memory, clock, logger, options }: StreamsContext) {
     this.#logger = logger;
     this.#directory = directory;
-    this.#pauses = new LoopPauses(clock);
     this.#stallWatch = new StallWatch(clock);
     this.#local = new LocalStreams(directory, clock, this.#stallWatch, options, memory);
     this.#localPeer = new LocalPeer(links.nodeId, this.#local);
@@ -88,6 +86,7 @@ export class ClusterStreams implements LinkService {
       clock,
       directory,
       stallWatch: this.#stallWatch,
+      pauses: new LoopPauses(clock),
       options,
       ownerNode: (nodeId) => nodeId === links.nodeId ? this.#localPeer : this.#peers.get(nodeId),
     };
@@ -168,7 +167,7 @@ export class ClusterStreams implements LinkService {
       : readable.cancel(call.cancelled.error);
     piped.catch(() => {});
     const results = await call.results;
-    await this.#pauses.afterSend();
+    await this.#callingNode.pauses.afterSend();
     return results;
   }
 

@@ -8,20 +8,31 @@ const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
   "routeText() to a client that has left": (cluster) => cluster.routeText("bob", "hi"),
   "routeTexts() to an empty list": (cluster) => cluster.routeTexts([], "hi"),
   "routeStream() to a local client": (cluster) => cluster.routeStream("alice", "hi"),
+  "routeStream() to a client that has left": (cluster) => cluster.routeStream("bob", "hi"),
   "publish() in an empty channel": (cluster) => cluster.channel("room").publish("hi"),
 };
+
+/** Runs `use` on a node with the client alice. Each step seems to take 100 ms, however fast the machine is. */
+async function withSlowSteps(steps: () => number, use: (cluster: Cluster) => Promise<void>): Promise<void> {
+  const clock = { ...systemClock, now: () => systemClock.now() + steps() * 100 };
+  const cluster = createCluster({ nodeId: "a", dev: true, raft: false, clock });
+  const listener = await serve(cluster, { port: 0, authenticate: () => ({ connectionId: "alice" }) });
+  await cluster.start();
+  const client = new WebSocket(`ws://127.0.0.1:${listener.port}/ws`);
+  try {
+    await until("alice has connected", () => cluster.getConnectionNodeId("alice") === "a");
+    await use(cluster);
+  } finally {
+    client.close();
+    await cluster.shutdown({ force: true });
+    await listener.close();
+  }
+}
 
 for (const [name, send] of Object.entries(SENDS)) {
   test(`two loops of await ${name} let the node's timers fire, even if each call is slow`, async () => {
     let calls = 0;
-    // Each call seems to take at least 100 ms, however fast the machine is.
-    const clock = { ...systemClock, now: () => systemClock.now() + calls * 100 };
-    const cluster = createCluster({ nodeId: "a", dev: true, raft: false, clock });
-    const listener = await serve(cluster, { port: 0, authenticate: () => ({ connectionId: "alice" }) });
-    await cluster.start();
-    const client = new WebSocket(`ws://127.0.0.1:${listener.port}/ws`);
-    try {
-      await until("alice has connected", () => cluster.getConnectionNodeId("alice") === "a");
+    await withSlowSteps(() => calls, async (cluster) => {
       let hasFired = false;
       setTimeout(() => hasFired = true);
       const loop = async (): Promise<void> => {
@@ -29,10 +40,19 @@ for (const [name, send] of Object.entries(SENDS)) {
       };
       await Promise.all([loop(), loop()]);
       expect(hasFired).toBe(true);
-    } finally {
-      client.close();
-      await cluster.shutdown({ force: true });
-      await listener.close();
-    }
+    });
   });
 }
+
+test("a stream from a slow synchronous source lets the node's timers fire", async () => {
+  let chunks = 0;
+  function* source(): Iterable<Uint8Array> {
+    let hasFired = false;
+    setTimeout(() => hasFired = true);
+    for (; !hasFired && chunks < 20; chunks++) yield new Uint8Array(1_024);
+  }
+  await withSlowSteps(() => chunks, async (cluster) => {
+    expect(await cluster.routeStream("alice", source(), { delivery: "chunks", chunkSize: 1_024 })).toBe(true);
+    expect(chunks).toBeLessThan(20);
+  });
+});

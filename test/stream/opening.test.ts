@@ -1,6 +1,7 @@
 /** Tests the timeout for opening a stream. */
 import { describe, expect, test } from "bun:test";
 import type { Route } from "../../src/directory/contract.ts";
+import { LoopPauses } from "../../src/lib/loop_pauses.ts";
 import { StreamCall } from "../../src/stream/call.ts";
 import { STREAM_DEFAULTS } from "../../src/stream/contract.ts";
 import type { OwnerNode } from "../../src/stream/leg.ts";
@@ -36,7 +37,14 @@ describe("a stream to several connections", () => {
         new Promise((resolve) => signal?.addEventListener("abort", () => resolve(undefined))),
     };
     const options = { ...STREAM_DEFAULTS, deliveryTimeoutMs: 1_000 };
-    const node = { clock, directory, stallWatch: new StallWatch(clock), options, ownerNode: () => owner };
+    const node = {
+      clock,
+      directory,
+      stallWatch: new StallWatch(clock),
+      pauses: new LoopPauses(clock),
+      options,
+      ownerNode: () => owner,
+    };
     const call = new StreamCall(node, [...routes.keys()], {});
     const opening = call.open();
     routes.set("moves", route(3));
