@@ -119,6 +119,9 @@ function socketOf(ws: BunWebSocket): ServerSocket | undefined {
  * of all other sockets go to the handlers in `own`. The other properties of `own`, such as
  * `maxPayloadLength`, are kept.
  *
+ * The exception is `backpressureLimit`: it is turned off for all sockets, so `closeOnBackpressureLimit` has no
+ * effect. Check `getBufferedAmount()` of your own sockets, or a client that does not read can fill the memory.
+ *
  * @example
  * ```ts
  * app.route("/", flotillaRoutes(cluster, { authenticate }));
