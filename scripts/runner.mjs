@@ -26,7 +26,10 @@ const FILES_PER_PROCESS_MAX = 8;
  * several files run at the same time.
  */
 export const TEST_TIMEOUT_MS = 20_000;
-/** How long a test file may take. After that, its processes are killed and the file is reported as failed. */
+/**
+ * A test file that starts no test for this long counts as hung: its processes are killed, and it fails. Bun reports
+ * no progress, so there the limit applies to the whole file.
+ */
 const FILE_TIMEOUT_MS = { reduced: 180_000, full: 1_200_000 };
 /** The timeout for a test file that starts its own processes. The slowest takes an hour in a full run. */
 const MIXED_TIMEOUT_MS = { reduced: 180_000, full: 4_200_000 };
@@ -134,8 +137,9 @@ function commandFor(runtime, files, junitFile) {
 }
 
 /**
- * Returns `{ startedAt, tests, running }` for each file that the process has begun to run, in order.
- * `running` is the name of a test that has started and not ended. On Bun, `running` is never set.
+ * Returns `{ startedAt, tests, running, lastTestAt }` for each file that the process has begun, in order.
+ * `running` is the name of a test that has started and not ended. `lastTestAt` is when the latest test
+ * started. On Bun, neither is set.
  */
 function readFiles(runtime, folder, startedAt) {
   try {
@@ -148,7 +152,7 @@ function readFiles(runtime, folder, startedAt) {
       const { event, at, ...test } = JSON.parse(line);
       const file = files.at(-1);
       if (event === "file") files.push({ startedAt: at, tests: [], running: undefined });
-      else if (event === "start") file.running = test.name;
+      else if (event === "start") Object.assign(file, { running: test.name, lastTestAt: at });
       else {
         file.tests.push(test);
         file.running = undefined;
@@ -205,7 +209,8 @@ async function runProcess({ files, runtime }, { full, envFor }) {
   let timedOut = false;
   let timer;
   const killAtLimit = () => {
-    const begunAt = readFiles(runtime, folder, startedAt).at(-1)?.startedAt ?? startedAt;
+    const file = readFiles(runtime, folder, startedAt).at(-1);
+    const begunAt = file?.lastTestAt ?? file?.startedAt ?? startedAt;
     const leftMs = begunAt + limitMs - Date.now();
     timedOut = leftMs <= 0;
     if (timedOut) kill();

@@ -125,7 +125,7 @@ function addTest(name, fn, options, skip) {
   }
   for (const each of chainOf(scope)) each.remaining++;
   registerTest(full, false, async () => {
-    record({ event: "start", name: full });
+    record({ event: "start", name: full, at: Date.now() });
     const started = performance.now();
     try {
       await runLeaf(scope, timeoutMs, fn);
