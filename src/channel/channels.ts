@@ -56,7 +56,10 @@ const TURN_SUBSCRIPTIONS = 100;
 const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
-/** How long one turn may spend on refusing invalid infos. Refusing an object with 60,000 properties takes 14 ms. */
+/**
+ * How long the node may spend on invalid `info` values in one turn of the event loop. Checking one object with 60,000
+ * properties takes about 14 ms.
+ */
 const TURN_REFUSALS_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
@@ -102,7 +105,7 @@ export class Channels {
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
-  /** Runs the checks of the infos that `authorize` returns. A refusal costs its duration in ms. */
+  /** The queue for validating each `info` that `authorize` returns: see `TURN_REFUSALS_MS`. */
   readonly infoChecks: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;

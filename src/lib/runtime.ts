@@ -17,8 +17,8 @@ export function isServerRuntime(): boolean {
 }
 
 /**
- * Returns the running and the oldest supported version if this Bun or Deno is too old. The npm package checks Node's
- * version when it is imported: see `scripts/build.mjs`.
+ * If Bun or Deno is too old, returns its version and the minimum version. The npm package checks Node's version
+ * when it is imported: see `scripts/build.mjs`.
  */
 export function outdatedRuntime(
   { Deno: deno, Bun: bun }: RuntimeGlobals = globalThis as RuntimeGlobals,

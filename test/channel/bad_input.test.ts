@@ -58,7 +58,7 @@ describe("a member's info", () => {
     expect(ends).toBe(0);
   });
 
-  test("a long typed array or Buffer in an info is refused by its length", () => {
+  test("a long typed array or Buffer in an info is refused without being encoded", () => {
     for (const info of [new Uint8Array(100_000), Buffer.alloc(100_000)]) {
       expect(() => infoOf({ info })).toThrow("at least 100001");
     }
@@ -69,12 +69,12 @@ describe("a member's info", () => {
     for (const info of [user, { user }, [user]]) expect(() => infoOf({ info })).toThrow("at least 1000");
   });
 
-  test("each toJSON() in an info gets its key, and only its result counts towards the size", () => {
+  test("the size check calls toJSON() with the property name and measures only the result", () => {
     const user = { avatar: "x".repeat(2_000), toJSON: (key: string) => key.toUpperCase() };
     expect(infoOf({ info: { user, users: [user] } })).toBe('{"user":"USER","users":["0"]}');
   });
 
-  test("slow refusals of many clients' infos are spread over turns, and a valid info is still accepted", async () => {
+  test("a node yields between slow checks of invalid infos, and still accepts a valid info", async () => {
     let [spentMs, turnCalls, turnCallsMax, asked] = [0, 0, 0, 0];
     const clock = { ...systemClock, now: () => systemClock.now() + spentMs };
     function toJSON(): string {

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "bun:test";
 import { outdatedRuntime } from "../../src/lib/runtime.ts";
 
-test("the versions of Bun and Deno that the README names are the oldest without a warning", () => {
+test("the version check and the README agree on the minimum versions of Bun and Deno", () => {
   const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
   const bun = outdatedRuntime({ Bun: { version: "1.4.2" } });
   const deno = outdatedRuntime({ Deno: { version: { deno: "2.5.7" } } });

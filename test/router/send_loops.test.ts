@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
-import { type Cluster, createCluster, serve } from "../../mod.ts";
+import type { Cluster } from "../../mod.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 
 const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
@@ -12,20 +13,22 @@ const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
   "publish() in an empty channel": (cluster) => cluster.channel("room").publish("hi"),
 };
 
-/** Runs `use` on a node with the client alice. Each step seems to take 100 ms, however fast the machine is. */
+/**
+ * Starts a node, connects the client "alice", and calls `use`. To simulate slow work, the node's clock jumps ahead
+ * by 100 ms whenever `steps()` increases by one.
+ */
 async function withSlowSteps(steps: () => number, use: (cluster: Cluster) => Promise<void>): Promise<void> {
   const clock = { ...systemClock, now: () => systemClock.now() + steps() * 100 };
-  const cluster = createCluster({ nodeId: "a", dev: true, raft: false, clock });
-  const listener = await serve(cluster, { port: 0, authenticate: () => ({ connectionId: "alice" }) });
-  await cluster.start();
-  const client = new WebSocket(`ws://127.0.0.1:${listener.port}/ws`);
+  await using node = await serveNode({ nodeId: "a", dev: true, raft: false, clock }, {
+    authenticate: () => ({ connectionId: "alice" }),
+  });
+  const { cluster } = node;
+  const client = new WebSocket(`${node.url}/ws`);
   try {
     await until("alice has connected", () => cluster.getConnectionNodeId("alice") === "a");
     await use(cluster);
   } finally {
     client.close();
-    await cluster.shutdown({ force: true });
-    await listener.close();
   }
 }
 

@@ -68,7 +68,7 @@ test("a client that is paused for its unread replies times out, unless it keeps 
   await sim.stop();
 });
 
-test("a paused client counts as alive while it reads the messages before its replies", async () => {
+test("a paused client counts as alive while it reads its backlog", async () => {
   const { sim, socket, raw } = await clientWithUnreadReplies();
   // Node and Deno report no progress until a whole batch is written. The outbox then refills the buffer.
   raw.send = () => (raw.bufferedBytes = Infinity, true);
