@@ -255,7 +255,7 @@ export function infoOf(options: MemberOptions): string | undefined {
  * `JSON.stringify` could do this too, but would make each valid `info` several times as slow.
  */
 function jsonBytesMin(value: unknown, limit: number, ancestors: object[]): number {
-  if (typeof value === "string") return 1 + value.length;
+  if (typeof value === "string" || value instanceof String) return 1 + value.length;
   if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
   if (typeof value !== "object" || value === null || ancestors.includes(value)) return 1;
   if (ArrayBuffer.isView(value)) return 1 + ((value as Uint8Array).length ?? 0);

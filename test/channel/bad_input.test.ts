@@ -74,6 +74,10 @@ describe("a member's info", () => {
     expect(infoOf({ info: { user, users: [user] } })).toBe('{"user":"USER","users":["0"]}');
   });
 
+  test("a String object in an info counts as much as its text", () => {
+    expect(infoOf({ info: new String("x".repeat(1_022)) })).toHaveLength(1_024);
+  });
+
   test("a node yields between slow checks of invalid infos, and still accepts a valid info", async () => {
     let [spentMs, turnCalls, turnCallsMax, asked] = [0, 0, 0, 0];
     const clock = { ...systemClock, now: () => systemClock.now() + spentMs };
