@@ -16,6 +16,7 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
+import { LoopPauses } from "../lib/loop_pauses.ts";
 import { checkObject } from "../lib/option_rules.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
@@ -111,6 +112,7 @@ export class Channels {
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
+  readonly #pauses: LoopPauses;
   /** The requests for `add()` and `remove()`. */
   readonly #requests: ChannelRequests;
   /**
@@ -155,6 +157,7 @@ export class Channels {
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
+    this.#pauses = new LoopPauses(clock);
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -162,6 +165,7 @@ export class Channels {
       heard: (audience, data, head) => this.#heard(audience, data, head),
       memory,
       clock,
+      pauses: this.#pauses,
       options,
       joined,
     });
@@ -266,11 +270,12 @@ export class Channels {
 
   channel(name: string): Channel {
     checkChannelName(name);
+    const pause = (): Promise<void> | undefined => this.#pauses.afterSend();
     return {
       name,
       publish: (data, options) => this.publish(name, data, options),
-      add: (connectionId, options) => this.#add(name, connectionId, options),
-      remove: (connectionId) => this.#remove(name, connectionId),
+      add: (connectionId, options) => this.#add(name, connectionId, options).finally(pause),
+      remove: (connectionId) => this.#remove(name, connectionId).finally(pause),
       members: () => this.members(name),
       on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
     };
