@@ -1,9 +1,6 @@
 import { type Clock, sleep } from "./clock.ts";
+import { BUSY_MS_MAX, NEEDS_IDLE_TIME, PAUSE_MS } from "./server_clock.ts";
 
-/** How long a loop of sends may block the event loop before it has to pause, in ms. */
-const BUSY_MS_MAX = 20;
-/** With 0 ms, Deno would rarely check its sockets: see `serverClock`. */
-const PAUSE_MS = 1;
 /** The minimum time between two checks, in ms. A check may set a timer, which is too costly for every send. */
 const CHECK_INTERVAL_MS = 2;
 
@@ -14,8 +11,9 @@ const CHECK_INTERVAL_MS = 2;
 export class LoopPauses {
   readonly #clock: Clock;
   #checkedAt = -Infinity;
-  /** The time of the first check in the current turn of the event loop. */
-  #busySince: number | undefined;
+  #hasCheckedInTurn = false;
+  /** The time from the first to the latest check of this turn. With `NEEDS_IDLE_TIME`, turns add up until a pause. */
+  #busyMs = 0;
   #pause: Promise<void> | undefined;
 
   constructor(clock: Clock) {
@@ -34,14 +32,23 @@ export class LoopPauses {
 
   /** Starts a pause, unless one is in progress. */
   pause(): void {
-    this.#pause ??= sleep(this.#clock, PAUSE_MS).then(() => this.#pause = undefined);
+    // Waits for the end of this turn first. Otherwise, the rest of the turn could use up the pause.
+    this.#pause ??= sleep(this.#clock, 0)
+      .then(() => sleep(this.#clock, PAUSE_MS))
+      .then(() => {
+        this.#pause = undefined;
+        this.#busyMs = 0;
+      });
   }
 
   #check(now: number): void {
+    if (this.#hasCheckedInTurn) this.#busyMs += now - this.#checkedAt;
+    else {
+      if (!NEEDS_IDLE_TIME) this.#busyMs = 0;
+      this.#hasCheckedInTurn = true;
+      this.#clock.timer(0, () => this.#hasCheckedInTurn = false);
+    }
     this.#checkedAt = now;
-    if (this.#busySince === undefined) {
-      this.#busySince = now;
-      this.#clock.timer(0, () => this.#busySince = undefined);
-    } else if (now - this.#busySince >= BUSY_MS_MAX) this.pause();
+    if (this.#busyMs >= BUSY_MS_MAX) this.pause();
   }
 }

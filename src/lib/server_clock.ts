@@ -1,8 +1,14 @@
 import { type Clock, systemClock } from "./clock.ts";
 
-/** How long a chain of 0 ms timers may keep the event loop busy before it has to pause, in ms. */
-const BUSY_MS_MAX = 20;
-const PAUSE_MS = 1;
+/**
+ * Whether the runtime needs idle time to read its sockets. While calls of `setImmediate` follow each other, Deno
+ * (2.9.5) checks its sockets only in every 61st turn of the event loop.
+ */
+export const NEEDS_IDLE_TIME: boolean = "Deno" in globalThis;
+/** How long a job may keep the event loop busy before it has to pause, in ms. */
+export const BUSY_MS_MAX = 20;
+/** The length of that pause, in ms. A timer of 0 ms would not let the event loop become idle. */
+export const PAUSE_MS = 1;
 
 /**
  * Returns a clock that briefly pauses all chains of 0 ms timers once one chain has lasted `BUSY_MS_MAX`. In a chain,
@@ -43,8 +49,7 @@ export function pausingClock(clock: Clock): Clock {
 }
 
 /**
- * The default clock of nodes and servers. While calls of `setImmediate` follow each other, Deno (2.9.5) checks its
- * sockets only in every 61st turn. Without pauses, a node that spreads a long job over many turns would read
- * nothing for seconds.
+ * The default clock of nodes and servers. Without pauses, a Deno node that spreads a long job over many turns would
+ * read nothing for seconds.
  */
-export const serverClock: Clock = "Deno" in globalThis ? pausingClock(systemClock) : systemClock;
+export const serverClock: Clock = NEEDS_IDLE_TIME ? pausingClock(systemClock) : systemClock;

@@ -16,7 +16,7 @@ import {
   type StreamResult,
   type StreamsOptions,
 } from "./contract.ts";
-import { chunker, type StreamData } from "./cutter.ts";
+import { pausingChunker, type StreamData } from "./cutter.ts";
 import type { Abortion, Settlement } from "./frames.ts";
 import { Leg, type LegHost, type OwnerNode } from "./leg.ts";
 import { Progress } from "./progress.ts";
@@ -84,7 +84,7 @@ export class StreamCall implements LegHost {
   constructor(node: CallingNode, connectionIds: readonly string[], options: StreamOptions) {
     const { clock } = node;
     const { chunkSize = node.options.chunkSize, messageType, totalBytes = null, onProgress } = options;
-    this.chunker = chunker(chunkSize, { text: messageType === "text", clock });
+    this.chunker = pausingChunker(chunkSize, { text: messageType === "text", clock }, node.pauses);
     this.#node = node;
     this.#connectionIds = [...new Set(connectionIds)];
     this.#unplaced = new Set(connectionIds);

@@ -1,6 +1,7 @@
 import { type Bytes, concatBytes, utf8 } from "../lib/bytes.ts";
 import { type Clock, systemClock, type Timer } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import type { LoopPauses } from "../lib/loop_pauses.ts";
 import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contract.ts";
 
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
@@ -35,7 +36,16 @@ export interface ChunkerOptions {
  */
 export function chunker(
   chunkSize?: number,
-  { text = false, clock = systemClock }: ChunkerOptions = {},
+  options: ChunkerOptions = {},
+): TransformStream<StreamData, Bytes> {
+  return pausingChunker(chunkSize, options);
+}
+
+/** Like `chunker()`. With `pauses`, a source that never waits for I/O cannot block the event loop. */
+export function pausingChunker(
+  chunkSize: number | undefined,
+  { text = false, clock = systemClock }: ChunkerOptions,
+  pauses?: LoopPauses,
 ): TransformStream<StreamData, Bytes> {
   const cutter = new Cutter(chunkSize, text);
   let timer: Timer | undefined;
@@ -55,11 +65,12 @@ export function chunker(
     });
   }
   const transformer = {
-    transform(data: StreamData, controller: TransformStreamDefaultController<Bytes>): void {
+    transform(data: StreamData, controller: TransformStreamDefaultController<Bytes>): void | Promise<void> {
       const chunks = cutter.push(data);
       if (chunks.length > 0) stopTimer();
       for (const chunk of chunks) controller.enqueue(chunk);
       if (cutter.pendingBytes > 0 && timer === undefined) flushIn(FILL_MS, controller);
+      return pauses?.afterSend();
     },
     flush(controller: TransformStreamDefaultController<Bytes>): void {
       stopTimer();

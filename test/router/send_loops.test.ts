@@ -11,6 +11,9 @@ const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
   "routeStream() to a local client": (cluster) => cluster.routeStream("alice", "hi"),
   "routeStream() to a client that has left": (cluster) => cluster.routeStream("bob", "hi"),
   "publish() in an empty channel": (cluster) => cluster.channel("room").publish("hi"),
+  "add() of a local client": (cluster) => cluster.channel("room").add("alice"),
+  "add() of a client that has left": (cluster) => cluster.channel("room").add("bob").catch(() => {}),
+  "remove() of a local client": (cluster) => cluster.channel("room").remove("alice"),
 };
 
 /**
@@ -47,15 +50,19 @@ for (const [name, send] of Object.entries(SENDS)) {
   });
 }
 
-test("a stream from a slow synchronous source lets the node's timers fire", async () => {
-  let chunks = 0;
-  function* source(): Iterable<Uint8Array> {
-    let hasFired = false;
-    setTimeout(() => hasFired = true);
-    for (; !hasFired && chunks < 20; chunks++) yield new Uint8Array(1_024);
-  }
-  await withSlowSteps(() => chunks, async (cluster) => {
-    expect(await cluster.routeStream("alice", source(), { delivery: "chunks", chunkSize: 1_024 })).toBe(true);
-    expect(chunks).toBeLessThan(20);
+for (const bytes of [1, 1_024]) {
+  test(`a slow synchronous source of ${bytes}-byte pieces lets the node's timers fire`, async () => {
+    let pieces = 0;
+    function* source(): Iterable<Uint8Array> {
+      let hasFired = false;
+      setTimeout(() => hasFired = true);
+      for (; !hasFired && pieces < 20; pieces++) yield new Uint8Array(bytes);
+    }
+    await withSlowSteps(() => pieces, async (cluster) => {
+      expect(await cluster.routeStream("alice", source(), { delivery: "chunks", chunkSize: 1_024 })).toBe(
+        true,
+      );
+      expect(pieces).toBeLessThan(20);
+    });
   });
-});
+}
