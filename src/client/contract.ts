@@ -299,6 +299,9 @@ export interface ClientChannel {
    * To get these events, call `subscribe()`, even if a server has added the client to the channel. With a
    * `join` or `leave` listener, subscribing succeeds only if the channel has the option `presence` and
    * `authorize` allows the action `presence`.
+   *
+   * Add the listeners before you call `subscribe()`. If you add the first one later, the client must ask the server
+   * for these events, and misses them until `authorize` has answered. Call `members()` again after adding it.
    */
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**
