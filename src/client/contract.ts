@@ -306,7 +306,8 @@ export interface ClientChannel {
   on(event: "join" | "leave", listener: (member: Member) => void): Unsubscribe;
   /**
    * Called when the client has subscribed, the first time and after each reconnect. Use it to load the
-   * channel's history and members.
+   * channel's history and members. To get this event, call `subscribe()`, even if a server has added the client to
+   * the channel.
    *
    * Also called if a connected client may have missed events. This happens when two nodes lose contact, or
    * when a node drops `join` or `leave` events because the client or the node cannot keep up.
