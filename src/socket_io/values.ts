@@ -76,8 +76,9 @@ function detach(value: unknown, depth: number, key: Key, attachments: Attachment
   }
   const stepCount = steps.push([depth, key]);
   const detachAt = (inner: Key, each: unknown): unknown => detach(each, depth + 1, inner, attachments);
+  // `plain.map()` would call the constructor of a subclass of Array, which may expect other arguments.
   const copy = Array.isArray(plain)
-    ? plain.map((each, index) => detachAt(index, each))
+    ? Array.from(plain, (each, index) => detachAt(index, each))
     : Object.fromEntries(Object.entries(plain).map(([inner, each]) => [inner, detachAt(inner, each)]));
   // Removes this object's `Step` if the object contains no binary value for `decodeValue()` to restore.
   if (steps.length === stepCount) steps.pop();

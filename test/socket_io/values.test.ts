@@ -30,6 +30,16 @@ describe("values that Socket.IO servers send each other", () => {
     expect(copyOf(table)).toEqual({ rows: [1, 2] });
   });
 
+  test("a subclass of Array arrives as a plain array, even next to binary data", () => {
+    class Rows extends Array<string> {
+      constructor(rows: readonly string[]) {
+        super(...rows);
+      }
+    }
+    const photo = Buffer.from([1, 2]);
+    expect(copyOf({ rows: new Rows(["a", "b"]), photo })).toEqual({ rows: ["a", "b"], photo });
+  });
+
   test("binary data is decoded as a Buffer, even inside arrays and objects", () => {
     const bytes = new Uint8Array([0, 1, 2, 3, 255]);
     const arrived = copyOf({
