@@ -1,6 +1,5 @@
 /** Tests sending and batching on Bun's sockets. The sockets are fakes, so these tests run on all runtimes. */
 import { beforeEach, describe, expect, test } from "bun:test";
-import process from "node:process";
 import type { Socket } from "../../src/lib/socket.ts";
 import { bunSockets, type BunWebSocket, upgradeRequest } from "../../src/server/sockets/bun_sockets.ts";
 import { BATCH_BYTES_MAX } from "../../src/server/sockets/corks.ts";
@@ -85,7 +84,7 @@ beforeEach(() => openSocket(false));
 
 /** Resolves in the next turn of the event loop. */
 function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
+  return new Promise((resolve) => setTimeout(resolve, 0));
 }
 
 describe("the messages of one turn of the event loop", () => {
@@ -111,18 +110,12 @@ describe("the messages of one turn of the event loop", () => {
   });
 
   test("messages of one turn are batched even if the sender awaits a promise after each", async () => {
+    // Bun runs the first `process.nextTick()` callback of a process early.
+    socket.send("0");
+    await nextTurn();
     for (const message of ["1", "2", "3", "4"]) await Promise.resolve(socket.send(message));
     await nextTurn();
-    expect(webSocket.writes).toEqual([["1"], ["2", "3", "4"]]);
-  });
-
-  test("a batch outlasts the nextTick() callbacks, which Bun runs after each incoming message", async () => {
-    for (const message of ["1", "2", "3", "4"]) {
-      socket.send(message);
-      await new Promise((resolve) => process.nextTick(resolve));
-    }
-    await nextTurn();
-    expect(webSocket.writes).toEqual([["1"], ["2", "3", "4"]]);
+    expect(webSocket.writes).toEqual([["0"], ["1"], ["2", "3", "4"]]);
   });
 
   test("a large batch is sent before the turn ends, so that a long loop does not fill the outbox", () => {

@@ -8,7 +8,7 @@ import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { PACKET_BYTES_MAX } from "../../transport.ts";
 import type { LingeringBuffers } from "./bun_lingering.ts";
-import { BATCH_BYTES_MAX, bunCorks, Corks } from "./corks.ts";
+import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import type { TcpEnd, WantedUpgrade } from "./exchange.ts";
 import type { OpenSockets } from "./open_sockets.ts";
 import type { RawSocket, ServerSocket } from "./server_socket.ts";
@@ -174,6 +174,9 @@ function heard(ws: BunWebSocket): boolean {
   return socket !== undefined;
 }
 
+const { process: runtime } = globalThis as { process?: { nextTick(callback: () => void): void } };
+/** Flushes with `nextTick`, because a microtask would end the batch at each `await`. */
+const turnCorks = new Corks((end) => runtime?.nextTick(end));
 /** Flushes in a microtask, because the application may close its own socket right after `await publish()`. */
 const microtaskCorks = new Corks(queueMicrotask);
 
@@ -210,7 +213,7 @@ class BunSocket implements RawSocket {
   constructor(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets) {
     this.#ws = ws;
     this.#isNode = wanted.isNode === true;
-    this.#corks = ws.data instanceof Attached ? bunCorks : microtaskCorks;
+    this.#corks = ws.data instanceof Attached ? turnCorks : microtaskCorks;
     this.#lingering = sockets.lingeringBuffers;
     this.owner = sockets.adopt(this, wanted);
   }

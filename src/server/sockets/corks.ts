@@ -1,5 +1,3 @@
-import { systemClock } from "../../lib/clock.ts";
-
 /**
  * On Bun, a batch of this many bytes is sent before the turn ends. Otherwise, a long loop of publications would fill
  * the outbox of a fast client.
@@ -50,9 +48,3 @@ export class Corks {
     for (const each of corked) each.uncork();
   };
 }
-
-/**
- * Flushes after Bun has handled all pending input. Bun runs `process.nextTick` callbacks after each incoming message,
- * so with `nextTick`, publications that arrive in separate messages would never share a write.
- */
-export const bunCorks: Corks = new Corks((end) => systemClock.timer(0, end));

@@ -1,10 +1,13 @@
 import type { Buffer } from "node:buffer";
+import process from "node:process";
 import type { WebSocket } from "ws";
 import type { Bytes } from "../../lib/bytes.ts";
-import { BATCH_BYTES_MAX, bunCorks } from "./corks.ts";
+import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import { hiddenProperty } from "./hidden_property.ts";
 import type { ServerSocket } from "./server_socket.ts";
 import { WsSocket } from "./ws_socket.ts";
+
+const corks = new Corks((end) => process.nextTick(end));
 
 /**
  * A socket of the ws package on Bun. Bun replaces that package with native code that bypasses the TCP socket of
@@ -43,7 +46,7 @@ export class BunWsSocket extends WsSocket {
 
   protected override write(data: string | Bytes): void {
     if (this.#native === undefined) return this.webSocket.send(data, this.written);
-    if (this.#held.push(data) === 1) bunCorks.add(this);
+    if (this.#held.push(data) === 1) corks.add(this);
     // A UTF-16 unit takes at most three bytes in UTF-8.
     this.#heldBytes += typeof data === "string" ? data.length * 3 : data.byteLength;
     if (this.#heldBytes >= BATCH_BYTES_MAX) this.uncork();
