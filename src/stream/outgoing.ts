@@ -9,7 +9,8 @@ type Controller = WritableStreamDefaultController & { readonly signal: AbortSign
  * A `WritableStream` to one connection. Accepts binary and text writes of any size, as fast as the client
  * reads. `close()` resolves when everything has arrived. If the stream fails, writes and `close()` reject
  * with a `FlotillaError` whose code is the outcome: `not-found`, `closed`, `backpressure`, `too-large`,
- * `unauthorized`, `node-lost` or `timeout`.
+ * `unauthorized`, `node-lost` or `timeout`. As with any `WritableStream`, `close()` rejects with a `TypeError`
+ * instead if the stream has failed before the call. `result` then has the outcome.
  */
 export class OutgoingStream extends WritableStream<StreamData> {
   readonly #call: StreamCall;
@@ -29,7 +30,8 @@ export class OutgoingStream extends WritableStream<StreamData> {
         arrival = call.chunker.readable.pipeTo(new WritableStream(call));
         arrival.catch((error) => controller.error(error));
       },
-      write: (data) => writer.write(data),
+      // Bun rejects with its own TypeError if a write arrives while the chunker is being cancelled.
+      write: (data) => writer.write(data).catch((thrown) => Promise.reject(call.cancelled?.error ?? thrown)),
       async close() {
         // An error of `writer.close()` can be ignored here, because `arrival` reports the failure.
         writer.close().catch(() => {});

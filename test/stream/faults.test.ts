@@ -249,3 +249,16 @@ test("close() of an outgoing stream rejects if the client disconnects without re
   expect(await world.run(closed)).toBe("closed");
   await world.sim.stop();
 });
+
+test("a write right after the client has disconnected rejects with the outcome", async () => {
+  const { world } = await both(2);
+  for (let microtasks = 0; microtasks < 5; microtasks++) {
+    const sdk = world.a.connectSdk("here");
+    const writer = world.a.cluster.openStream("here").getWriter();
+    await world.sim.clock.advance(1);
+    world.a.cluster.unregisterConnection("here", sdk);
+    for (let count = 0; count < microtasks; count++) await Promise.resolve();
+    expect(await world.run(codeOf(writer.write("hi").then(() => writer.closed)))).toBe("closed");
+  }
+  await world.sim.stop();
+});
