@@ -112,6 +112,7 @@ export class Channels {
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
+  /** For `add()` and `remove()`. With shared pauses, a slow loop of `publish()` would set their pace. */
   readonly #pauses: LoopPauses;
   /** The requests for `add()` and `remove()`. */
   readonly #requests: ChannelRequests;
@@ -165,7 +166,6 @@ export class Channels {
       heard: (audience, data, head) => this.#heard(audience, data, head),
       memory,
       clock,
-      pauses: this.#pauses,
       options,
       joined,
     });

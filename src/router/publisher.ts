@@ -23,7 +23,7 @@ import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
-import type { LoopPauses } from "../lib/loop_pauses.ts";
+import { LoopPauses } from "../lib/loop_pauses.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -122,7 +122,6 @@ export interface PublisherContext {
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
-  readonly pauses: LoopPauses;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "messageBytesMax" | "waitingBytesMax">;
   /** Resolves when this node has discovered its peers. Publications wait for it. */
   readonly joined: Joined;
@@ -143,6 +142,7 @@ export class Publisher implements LinkService {
   readonly #waiting: ByteBudget;
   /** Counts the memory of all copies that are still in outboxes: see `MEMORY_SHARE`. */
   readonly #share: ByteBudget;
+  readonly #pauses: LoopPauses;
   readonly #origin: number;
   #lastNumber = 0;
   /** How many times this node has lost a peer that may still be running. */
@@ -159,6 +159,7 @@ export class Publisher implements LinkService {
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
     this.#share = new ByteBudget(context.memory.bytesMax / MEMORY_SHARE);
+    this.#pauses = new LoopPauses(context.clock);
     this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
@@ -197,8 +198,8 @@ export class Publisher implements LinkService {
       }
     }
     const results = await Promise.all(answers);
-    if (this.#turnBytes >= TURN_BYTES) this.#context.pauses.pause();
-    await this.#context.pauses.afterSend();
+    if (this.#turnBytes >= TURN_BYTES) this.#pauses.pause();
+    await this.#pauses.afterSend();
     return {
       connections: results.reduce((sum, { connections }) => sum + connections, 0),
       unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,
