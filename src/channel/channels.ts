@@ -112,7 +112,7 @@ export class Channels {
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
-  /** For `add()` and `remove()`. With shared pauses, a slow loop of `publish()` would set their pace. */
+  /** Separate from the pauses of the publisher, so that a slow loop of `publish()` does not slow down other calls. */
   readonly #pauses: LoopPauses;
   /** The requests for `add()` and `remove()`. */
   readonly #requests: ChannelRequests;
@@ -290,7 +290,8 @@ export class Channels {
       userId,
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
       connections: () => this.#memberLists.ofUser(userId),
-      close: (code = 1000, reason = "") => this.#userCloser.close({ userId, code, reason }),
+      close: (code = 1000, reason = "") =>
+        this.#userCloser.close({ userId, code, reason }).finally(() => this.#pauses.afterSend()),
     };
   }
 
