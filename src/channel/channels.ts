@@ -270,12 +270,11 @@ export class Channels {
 
   channel(name: string): Channel {
     checkChannelName(name);
-    const pause = (): Promise<void> | undefined => this.#pauses.afterSend();
     return {
       name,
       publish: (data, options) => this.publish(name, data, options),
-      add: (connectionId, options) => this.#add(name, connectionId, options).finally(pause),
-      remove: (connectionId) => this.#remove(name, connectionId).finally(pause),
+      add: (connectionId, options) => this.#pauses.after(this.#add(name, connectionId, options)),
+      remove: (connectionId) => this.#pauses.after(this.#remove(name, connectionId)),
       members: () => this.members(name),
       on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
     };
@@ -291,7 +290,7 @@ export class Channels {
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
       connections: () => this.#memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
-        this.#userCloser.close({ userId, code, reason }).finally(() => this.#pauses.afterSend()),
+        this.#pauses.after(this.#userCloser.close({ userId, code, reason })),
     };
   }
 

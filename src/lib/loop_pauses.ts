@@ -30,9 +30,14 @@ export class LoopPauses {
     return this.#pause;
   }
 
+  /** Passes on the result or error of `call`, after a pause if one is due. */
+  after<Result>(call: Promise<Result>): Promise<Result> {
+    return call.finally(() => this.afterSend());
+  }
+
   /** Starts a pause, unless one is in progress. */
   pause(): void {
-    // Waits for the end of this turn first. Otherwise, the rest of the turn could use up the pause.
+    // Starts the timer in the next turn of the event loop. It could otherwise expire while this turn is still running.
     this.#pause ??= sleep(this.#clock, 0)
       .then(() => sleep(this.#clock, PAUSE_MS))
       .then(() => {

@@ -41,7 +41,7 @@ export function chunker(
   return pausingChunker(chunkSize, options);
 }
 
-/** Like `chunker()`. With `pauses`, a source that never waits for I/O cannot block the event loop. */
+/** Like `chunker()`, but uses `pauses` to keep a synchronous source from blocking the event loop. */
 export function pausingChunker(
   chunkSize: number | undefined,
   { text = false, clock = systemClock }: ChunkerOptions,

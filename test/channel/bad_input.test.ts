@@ -74,7 +74,7 @@ describe("a member's info", () => {
     expect(infoOf({ info: { user, users: [user] } })).toBe('{"user":"USER","users":["0"]}');
   });
 
-  test("a String object in an info counts as much as its text", () => {
+  test("the size check measures a String object like a primitive string", () => {
     expect(infoOf({ info: new String("x".repeat(1_022)) })).toHaveLength(1_024);
   });
 

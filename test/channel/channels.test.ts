@@ -1786,7 +1786,7 @@ test("a node that has shut down leaves no timers", async () => {
   const stop = cluster.channel("news").on("message", () => {});
   node.connect("alice");
   await sim.settle(cluster.channel("room:1").add("alice"));
-  // Ends the turn, which `LoopPauses` watches with a 0 ms timer.
+  // Fires the 0 ms timer that `add()` has set through `LoopPauses`.
   await sim.clock.advance(0);
   await sim.settle(cluster.shutdown({ force: true }));
   stop();

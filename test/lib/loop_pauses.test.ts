@@ -33,7 +33,7 @@ test("short turns of sends add up to a pause only if the runtime needs idle time
   expect(await countPauses(3)).toBe(NEEDS_IDLE_TIME ? 5 : 0);
 });
 
-test("a pause starts after the current turn, so that the rest of the turn cannot use it up", async () => {
+test("the timer of a pause starts in the next turn of the event loop", async () => {
   const sim = new SimClock();
   const delays: number[] = [];
   const pauses = new LoopPauses({
