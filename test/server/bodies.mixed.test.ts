@@ -3,6 +3,7 @@
  * a limited part of it.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
 import { systemClock } from "../../src/lib/clock.ts";
 import { type Child, startChild } from "../support/child.ts";
 import { commandFor, ROOT, RUNTIMES } from "../support/runtimes.ts";
@@ -11,13 +12,25 @@ import { until } from "../support/until.ts";
 import { FRAMINGS, Uploader } from "./uploader.ts";
 
 const BODY_BYTES = scale(32, 128) * 1024 * 1024;
-/**
- * The maximum number of body bytes that the kernel (about 10 MB on Linux) and the runtime buffer together. On
- * a busy machine, Bun reads several megabytes before it pauses the upload.
- */
-const UNREAD_BYTES_MAX = 24 * 1024 * 1024;
+/** How many bytes of an unread body the server's process may buffer. Bun buffers about 1.5 MB. */
+const UNREAD_BYTES_MAX = 4 * 1024 * 1024;
 /** The upload counts as stalled once the kernel has accepted no bytes for this many milliseconds. */
 const STANDSTILL_MS = 500;
+
+/**
+ * Counts the bytes that the kernel buffers at both ends of the connections to `port`. Linux grows these buffers to as
+ * much as 36 MiB, depending on timing.
+ */
+function bytesInKernel(port: number): number {
+  const address = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
+  let bytes = 0;
+  for (const line of readFileSync("/proc/net/tcp", "utf8").split("\n")) {
+    const [, local, remote, , queues = ""] = line.trim().split(/\s+/);
+    if (local !== address && remote !== address) continue;
+    for (const queue of queues.split(":")) bytes += parseInt(queue, 16);
+  }
+  return bytes;
+}
 
 describe.each(RUNTIMES)("on %s", (runtime) => {
   let child: Child;
@@ -42,7 +55,7 @@ describe.each(RUNTIMES)("on %s", (runtime) => {
           taken = uploader.takenBytes;
           return taken > 0 && systemClock.now() - since > STANDSTILL_MS;
         }, 20_000);
-        expect(taken).toBeLessThan(UNREAD_BYTES_MAX);
+        expect(taken - bytesInKernel(port)).toBeLessThan(UNREAD_BYTES_MAX);
         expect(uploader.closed).toBe(false);
         await (await fetch(`http://127.0.0.1:${port}/go`, { method: "POST" })).text();
         await sent;
