@@ -18,6 +18,8 @@ export interface Clock {
 export interface Timer {
   /** Prevents the scheduled call. Does nothing when the timer has already fired or been cancelled. */
   cancel(): void;
+  /** Lets the process end although this timer is pending. Clocks that keep no process alive need not have it. */
+  unref?(): void;
 }
 
 /** The clock of the runtime. */
@@ -32,7 +34,8 @@ export const systemClock: Clock = {
       return { cancel: () => clearImmediate(id) };
     }
     const id = setTimeout(fire, delayMs);
-    return { cancel: () => clearTimeout(id) };
+    // In browsers and workers, `id` is a number.
+    return { cancel: () => clearTimeout(id), unref: () => void id.unref?.() };
   },
 };
 

@@ -12,6 +12,8 @@ export function withDeadline<Answer>(
     const deadline = clock.timer(DECISION_MS_MAX, () => {
       reject(new Error(`no answer within ${DECISION_MS_MAX} ms`));
     });
+    // Otherwise, a hanging `decide()` would keep the process alive after the node has shut down.
+    deadline.unref?.();
     Promise.resolve().then(decide).then(resolve, reject).then(() => deadline.cancel());
   });
 }

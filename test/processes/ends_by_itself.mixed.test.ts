@@ -1,7 +1,8 @@
 /** Tests that a stopped node's process exits, whatever state its client connections are in. */
 import net from "node:net";
 import { describe, expect, test } from "bun:test";
-import { RUNTIMES } from "../support/runtimes.ts";
+import { runChild } from "../support/child.ts";
+import { commandFor, ROOT, RUNTIMES } from "../support/runtimes.ts";
 import { Fleet } from "./fleet.ts";
 
 const PATIENCE_MS = 40_000;
@@ -41,4 +42,10 @@ describe.each(RUNTIMES)("the process of a node on %s", (runtime) => {
     },
     PATIENCE_MS,
   );
+
+  test("a stopped node's process does not wait for a hanging authenticate or authorize", async () => {
+    const ended = await runChild(...commandFor(runtime, `${ROOT}/test/processes/undecided_child.ts`));
+    // A process that waited for their deadline would log that they have failed.
+    expect(ended).toMatchObject({ code: 0, output: "" });
+  }, PATIENCE_MS);
 });
