@@ -67,6 +67,8 @@ export class ClusterRouter implements LinkService {
   /** The close requests that await a peer's answer. The answer is true if the peer had the connection. */
   readonly #closes: Requests<boolean>;
   readonly #pauses: LoopPauses;
+  /** Separate from `#pauses`, so that a slow loop of sends does not slow down a loop of closes. */
+  readonly #closePauses: LoopPauses;
   #stopped = false;
 
   /** Registers the router with the links. Must run before the links start. */
@@ -78,6 +80,7 @@ export class ClusterRouter implements LinkService {
     this.#flows = new Flows(directory, this.#local, this.#peers, clock, this.#options);
     this.#closes = new Requests(clock, CLOSE_REQUESTS_MAX);
     this.#pauses = new LoopPauses(clock);
+    this.#closePauses = new LoopPauses(clock);
     links.register(ROUTER_PORT, this);
   }
 
@@ -199,12 +202,16 @@ export class ClusterRouter implements LinkService {
    * client, but messages in flight to the owner may arrive too late. Resolves with false if no node has the
    * connection. May reject with `invalid-option`, `node-lost`, `timeout`, `backpressure` or `not-running`.
    */
-  async closeConnection(
+  closeConnection(
     connectionId: string,
     code: number,
     reason: string,
     timeoutMs: number = this.#options.deliveryTimeoutMs,
   ): Promise<boolean> {
+    return this.#closePauses.after(this.#close(connectionId, code, reason, timeoutMs));
+  }
+
+  async #close(connectionId: string, code: number, reason: string, timeoutMs: number): Promise<boolean> {
     this.#checkRunning("close a connection");
     checkId("close a connection", connectionId);
     checkClose(code, reason);

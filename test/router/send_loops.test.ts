@@ -14,6 +14,8 @@ const SENDS: Record<string, (cluster: Cluster) => Promise<unknown>> = {
   "add() of a local client": (cluster) => cluster.channel("room").add("alice"),
   "add() of a client that has left": (cluster) => cluster.channel("room").add("bob").catch(() => {}),
   "remove() of a local client": (cluster) => cluster.channel("room").remove("alice"),
+  "closeConnection() of a local client": (cluster) => cluster.closeConnection("alice"),
+  "closeConnection() of a client that has left": (cluster) => cluster.closeConnection("bob"),
   "user().close() without peers": (cluster) => cluster.user("bob").close(),
 };
 
