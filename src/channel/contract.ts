@@ -92,9 +92,9 @@ export interface Channel {
    * Subscribes a connection, which may be on any node, until the connection closes or is removed. Once the
    * call has resolved, the connection gets every later publication of the nodes that are connected to its node.
    * Rejects with `not-found` if no node has the connection, and with `backpressure` if the connection is in too
-   * many channels, if 10,000 calls of `add()` and `remove()` are already waiting for its node, or if this node must
-   * search for the connection and is already searching for 10,000 others. May also reject with `invalid-option`,
-   * `too-large`, `node-lost`, `timeout` (see `remove`) or `not-running`.
+   * many channels, if 10,000 calls of `add()` and `remove()` or 8 MiB of them are already waiting for its node, or if
+   * this node must search for the connection and is already searching for 10,000 others. May also reject with
+   * `invalid-option`, `too-large`, `node-lost`, `timeout` (see `remove`) or `not-running`.
    *
    * If a client has just reconnected to another node, this node learns of it after a short delay, usually a few
    * milliseconds. Until then, the call may subscribe the old socket, or reject with `not-found`.
