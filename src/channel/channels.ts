@@ -97,7 +97,9 @@ export interface ChannelsContext {
 }
 
 /** The options for subscribing a local client to a channel. */
-export interface SubscribeOptions extends MemberOptions {
+export interface SubscribeOptions {
+  /** The member's `info`, as `infoOf()` returns it. If undefined, an existing subscription keeps its `info`. */
+  readonly info?: string | undefined;
   /** Whether to send the client `join` and `leave` events. Only for SDK clients. */
   readonly presence?: boolean;
 }
@@ -150,7 +152,7 @@ export class Channels {
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(
       clock,
-      (outbox, frame, pace) => this.#notify(outbox, frame, pace),
+      (outbox, frame, pace, done) => this.#notify(outbox, frame, pace, done),
       memory.bytesMax / 4,
     );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
@@ -379,7 +381,7 @@ export class Channels {
     if (connection?.outbox.sink !== sink) {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
-    this.#subscribe(connection, name, infoOf(options), options.presence === true);
+    this.#subscribe(connection, name, options.info, options.presence === true);
     return this.#confirmed(name);
   }
 
@@ -586,8 +588,9 @@ export class Channels {
    * Sends an SDK client a `presence` or `missed` frame. If the outbox is full, drops the frame and sends a
    * single `missed` frame once the outbox is writable, so that the client reloads the member list.
    */
-  #notify(outbox: Outbox, frame: Bytes, pace?: Pace): void {
+  #notify(outbox: Outbox, frame: Bytes, pace?: Pace, done?: () => void): void {
     outbox.sendOnce(frame, frame.byteLength, (outcome) => {
+      done?.();
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
       this.#lagging.add(outbox);
       outbox.whenWritable(() => {

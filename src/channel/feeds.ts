@@ -24,6 +24,12 @@ const LAG_BYTES_MAX = 8_388_608;
 /** The memory that an event takes in addition to its frame. */
 const EVENT_OVERHEAD_BYTES = 256;
 
+/**
+ * Presence frames may fill a quarter of a client's outbox. Further events wait in their feed. Otherwise, anybody who
+ * may join and leave a channel could get its slower watchers closed as slow consumers.
+ */
+const OUTBOX_SHARE = 4;
+
 /** A position in the linked list of a channel's events. `event` is undefined at the end of the list. */
 interface Position {
   /** The total size of all earlier events, in bytes. */
@@ -50,12 +56,25 @@ interface Feed {
 
 interface Watcher {
   readonly feed: Feed;
-  readonly outbox: Outbox;
+  readonly client: Client;
   position: Position;
 }
 
-/** Sends a frame to a client. */
-type Send = (outbox: Outbox, frame: Bytes, pace?: Pace) => void;
+/** The state that all watchers of one client share. */
+interface Client {
+  readonly outbox: Outbox;
+  /** How many more bytes of frames the outbox may get: see `OUTBOX_SHARE`. */
+  credit: number;
+  /** The watchers that wait for credit, oldest first. Created on first use, to save memory. */
+  paused?: Set<Watcher>;
+  /** Whether the client has a `#resume()` job. */
+  hasJob: boolean;
+  /** Whether the client has skipped events, and has not been sent a `missed` frame yet. */
+  hasSkipped: boolean;
+}
+
+/** Sends a frame to a client. Calls `done` when the frame has left the outbox or was dropped. */
+type Send = (outbox: Outbox, frame: Bytes, pace: Pace, done: () => void) => void;
 
 /**
  * Sends `join` and `leave` events to SDK clients, spread over turns of the event loop. If a node with 3,000
@@ -67,8 +86,7 @@ export class Feeds {
   readonly #send: Send;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
-  /** The clients that have skipped events, and have not been sent a `missed` frame yet. */
-  readonly #skipped = new WeakSet<Outbox>();
+  readonly #clients = new WeakMap<Outbox, Client>();
   readonly #nodeLagBytesMax: number;
   /** The total size of all events so far, in bytes. */
   #nodeOffset = 0;
@@ -92,7 +110,10 @@ export class Feeds {
     };
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
-    const watcher = { feed, outbox, position: feed.end };
+    const client = this.#clients.get(outbox) ??
+      { outbox, credit: outbox.options.outboxBytesMax / OUTBOX_SHARE, hasJob: false, hasSkipped: false };
+    this.#clients.set(outbox, client);
+    const watcher = { feed, client, position: feed.end };
     feed.watchers.set(outbox.sink, watcher);
     feed.upToDate.add(watcher);
   }
@@ -105,23 +126,25 @@ export class Feeds {
     feed.watchers.delete(sink);
     feed.upToDate.delete(watcher);
     feed.behind.delete(watcher);
-    // A paused `#fanOut()` may still refer to the watcher, whose position would keep all later events in memory.
+    watcher.client.paused?.delete(watcher);
+    // An unfinished job may still refer to the watcher, whose position would keep all later events in memory.
     watcher.position = { offset: 0 };
     if (feed.watchers.size > 0) return;
     feed.stop();
     this.#feeds.delete(name);
   }
 
-  /** Sends the pending events of channel `name` to one client now, and returns their number. */
+  /** Sends the pending events of channel `name` to one client now, even without credit. Returns their number. */
   flush(name: string, sink: ConnectionSink): number {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
-    return watcher === undefined ? 0 : this.#catchUp(watcher);
+    return watcher === undefined ? 0 : this.#catchUp(watcher, -Infinity);
   }
 
   stop(): void {
-    for (const { stop, behind } of this.#feeds.values()) {
+    for (const { stop, behind, watchers } of this.#feeds.values()) {
       stop();
       behind.clear();
+      for (const { client } of watchers.values()) client.paused?.clear();
     }
   }
 
@@ -150,8 +173,7 @@ export class Feeds {
     // The loop also visits the watchers that fall behind again while it runs.
     for (const watcher of feed.behind) {
       feed.behind.delete(watcher);
-      feed.upToDate.add(watcher);
-      frames += this.#catchUp(watcher);
+      frames += this.#serve(watcher);
       if (frames < STEP_FRAMES) continue;
       yield frames;
       frames = 0;
@@ -160,28 +182,68 @@ export class Feeds {
     yield frames;
   }
 
-  /** Sends a watcher its pending events, and returns their number. */
-  #catchUp(watcher: Watcher): number {
-    if (this.#skipped.delete(watcher.outbox)) this.#send(watcher.outbox, encodeMissed());
+  /** Serves the paused watchers of a client in turn, while the client has credit. */
+  *#resume(client: Client, paused: Set<Watcher>): Job {
+    for (const watcher of paused) {
+      if (client.credit <= 0) break;
+      paused.delete(watcher);
+      yield this.#serve(watcher);
+    }
+    client.hasJob = false;
+  }
+
+  /** Sends a watcher its pending events, and pauses it if the credit runs out. Returns the number of events sent. */
+  #serve(watcher: Watcher): number {
+    const { feed, client } = watcher;
+    // Must come first, because sending can evict the client, which removes the watcher.
+    feed.upToDate.add(watcher);
+    const frames = this.#catchUp(watcher, 0);
+    if (watcher.position.event === undefined) return frames;
+    feed.upToDate.delete(watcher);
+    feed.behind.delete(watcher);
+    (client.paused ??= new Set()).add(watcher);
+    return frames;
+  }
+
+  /** Sends a watcher its pending events while the client's credit exceeds `creditMin`. Returns their number. */
+  #catchUp(watcher: Watcher, creditMin: number): number {
+    const { client } = watcher;
+    if (client.hasSkipped) {
+      client.hasSkipped = false;
+      this.#sendTo(client, encodeMissed(), "burst");
+    }
     let frames = 0;
-    for (; watcher.position.event !== undefined; frames++) {
+    for (; watcher.position.event !== undefined && client.credit > creditMin; frames++) {
       const { frame, next } = watcher.position.event;
       watcher.position = next;
       // Several pending events may be a part of a larger burst. The node spreads the `leave` events of a lost
       // node, or of grace periods that end together, over several turns before they even reach this feed.
-      this.#send(watcher.outbox, frame, frames > 0 ? "delayed" : "burst");
+      this.#sendTo(client, frame, frames > 0 ? "delayed" : "burst");
     }
     return frames;
   }
 
+  #sendTo(client: Client, frame: Bytes, pace: Pace): void {
+    const bytes = frame.byteLength;
+    client.credit -= bytes;
+    this.#send(client.outbox, frame, pace, () => {
+      client.credit += bytes;
+      const { paused } = client;
+      if (client.hasJob || paused === undefined || paused.size === 0) return;
+      client.hasJob = true;
+      // Resumes in a microtask, because the outbox is still updating its queues.
+      queueMicrotask(() => this.#jobs.run(this.#resume(client, paused)));
+    });
+  }
+
   /** Drops the pending events of each watcher that is too far behind. */
-  #skipAhead({ behind, end }: Feed): void {
-    for (const watcher of behind) {
+  #skipAhead({ watchers, end }: Feed): void {
+    for (const watcher of watchers.values()) {
       const { offset, event } = watcher.position;
       const nodeLag = this.#nodeOffset - (event?.nodeOffset ?? Infinity);
       if (end.offset - offset <= LAG_BYTES_MAX && nodeLag <= this.#nodeLagBytesMax) continue;
       watcher.position = end;
-      this.#skipped.add(watcher.outbox);
+      watcher.client.hasSkipped = true;
     }
   }
 }

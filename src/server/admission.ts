@@ -85,13 +85,20 @@ function isSameOrigin(allowed: URL | null, page: URL): boolean {
 
 // --- Identities ---
 
+/** A permission in one channel, from a client's identity or from `authorize`. */
+export interface Grant {
+  /** The member's `info`. Kept as JSON text, because 1 KiB of JSON can take 20 KB when it is parsed. */
+  readonly info?: string | undefined;
+}
+
 /**
  * The properties of an identity, read once. The library uses only this copy, because the application may
  * change the original later, and its getters may begin to throw.
  */
 export type IdentityCopy =
-  & { readonly [Name in keyof Required<Identity>]: Identity[Name] | undefined }
+  & { readonly [Name in Exclude<keyof Identity, "channels">]: Identity[Name] | undefined }
   & {
+    readonly channels: Readonly<Record<string, Grant>> | undefined;
     /** The application's own object. Its handlers get this object, not the copy. */
     readonly original: Identity;
   };
@@ -103,21 +110,21 @@ export function copyIdentity(original: Identity): IdentityCopy {
     original,
     connectionId,
     userId,
-    channels: isRecord(channels) ? copyChannels(channels) : channels,
+    channels: isRecord(channels) ? copyChannels(channels) : channels as IdentityCopy["channels"],
     tags,
     expiresAt,
   };
 }
 
-function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record<string, MemberOptions> {
-  // Channels with the same `info` share one copy, because 1 KiB of JSON can take 20 KB when it is parsed.
-  const copies = new Map<string | undefined, MemberOptions>();
+function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record<string, Grant> {
+  // Channels with the same `info` share one copy, to save memory.
+  const grants = new Map<string | undefined, Grant>();
   return Object.fromEntries(
     Object.entries(channels).map(([name, options]) => {
-      const text = infoIn(name, options);
-      const copy = copies.get(text) ?? (text === undefined ? {} : { info: JSON.parse(text) });
-      copies.set(text, copy);
-      return [name, copy];
+      const info = infoIn(name, options);
+      const grant = grants.get(info) ?? { info };
+      grants.set(info, grant);
+      return [name, grant];
     }),
   );
 }

@@ -1,4 +1,4 @@
-import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
+import { checkChannelName } from "../channel/contract.ts";
 import { weightOf } from "../channel/request_load.ts";
 import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
@@ -7,7 +7,7 @@ import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
-import type { IdentityCopy } from "./admission.ts";
+import type { Grant, IdentityCopy } from "./admission.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
@@ -47,9 +47,9 @@ interface Wish {
    * The result of the latest permission check, with the client's `info`. Stored here so that a pending subscribe
    * request sees the new data after a renewal of the credentials.
    */
-  grant?: MemberOptions;
+  grant?: Grant;
   /** The value of `grant` when the subscription was last updated. */
-  applied?: MemberOptions;
+  applied?: Grant;
   /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
@@ -459,12 +459,12 @@ export function asChannelError(thrown: unknown): FlotillaError {
   return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);
 }
 
-/** Returns the `info` to set, or undefined to keep the current one, which may come from `add()`. */
-function newInfoOf({ grant, applied }: Wish): unknown {
+/** Returns the `info` to set as JSON text, or undefined to keep the current one, which may come from `add()`. */
+function newInfoOf({ grant, applied }: Wish): string | undefined {
   // A cached grant applies only once, because the application may have called `add()` since.
   if (grant === applied) return undefined;
-  // If the previous grant had an `info` and the new grant has none, returns null to clear the `info`.
-  return grant?.info === undefined && applied?.info !== undefined ? null : grant?.info;
+  // If the previous grant had an `info` and the new grant has none, clears the `info`.
+  return grant?.info === undefined && applied?.info !== undefined ? "null" : grant?.info;
 }
 
 function emptyReply(): string {

@@ -1,16 +1,16 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
-import type { IdentityCopy } from "./admission.ts";
+import type { Grant, IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
 
 /** The maximum number of rights cached per client. A right allows one action in one channel. */
 const RIGHTS_MAX = 4_096;
-/** A client can always cache this many rights. Further ones must fit into the node's `rightsBudget`. */
-const OWN_RIGHTS = 64;
-/** The memory that a cached right takes if its channel has a long name, in bytes. */
+/** The memory that a cached right takes without its `info`, if its channel has a long name. */
 export const RIGHT_BYTES = 750;
+/** A client can always cache rights of this total size. Further ones must fit into the node's `rightsBudget`. */
+const OWN_BYTES = 64 * RIGHT_BYTES;
 /**
  * A permission check fails after this many answers of `authorize` were invalidated by `remove()`. Without this limit,
  * an `authorize` that calls `remove()` could cause endless retries, which block the event loop until the deadline.
@@ -20,6 +20,13 @@ const STALE_ANSWERS_MAX = 10;
 type Action = ChannelAccess["action"];
 
 export type OnRefused = (error: unknown) => void;
+
+/** A cached answer of `authorize`, which may still be pending. */
+interface Right {
+  readonly grant: Promise<Grant>;
+  /** The memory that the right takes. Includes the `info` once `authorize` has answered. */
+  bytes: number;
+}
 
 /** A client's permission checks in one channel that wait for an answer. */
 interface WaitingChecks {
@@ -35,9 +42,11 @@ export class ClientRights {
   readonly #connectionId: string;
   #identity: Identity;
   /** The client's cached rights, by action and channel, oldest first. */
-  readonly #rights = new Map<string, Promise<MemberOptions>>();
-  /** How many of the cached rights are counted in the node's `rightsBudget`. */
-  #budgeted = 0;
+  readonly #rights = new Map<string, Right>();
+  /** The total size of the cached rights. */
+  #bytes = 0;
+  /** The part of `#bytes` that is counted in the node's `rightsBudget`. */
+  #budgetedBytes = 0;
   #hasEnded = false;
   /** The waiting checks, by channel. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
@@ -47,7 +56,7 @@ export class ClientRights {
    * The channels listed in the client's identity. Subscribing to them needs no `authorize` call. A revoked
    * channel keeps its key, with the value undefined, so that `renew()` does not report the channel as new.
    */
-  #given: Map<string, MemberOptions | undefined>;
+  #given: Map<string, Grant | undefined>;
 
   constructor(
     serving: Serving,
@@ -73,7 +82,7 @@ export class ClientRights {
     const waiting = this.#waiting.get(channel);
     if (waiting !== undefined) waiting.revocations++;
     for (const action of ["subscribe", "publish", "presence"] as const) {
-      this.#rights.delete(keyOf(action, channel));
+      this.#forget(keyOf(action, channel));
     }
     this.#trim();
   }
@@ -94,6 +103,7 @@ export class ClientRights {
     this.#identity = identity.original;
     this.#renewals++;
     this.#rights.clear();
+    this.#bytes = 0;
     this.#trim();
     this.#given = givenBy(identity);
     for (const channel of removed) {
@@ -110,7 +120,7 @@ export class ClientRights {
    * Calls `onRefused` synchronously with that error, while the refusal still concerns the client's current
    * credentials. By the time the caller sees the rejection, a renewal may have granted the right.
    */
-  async check(action: Action, channel: string, onRefused?: OnRefused): Promise<MemberOptions> {
+  async check(action: Action, channel: string, onRefused?: OnRefused): Promise<Grant> {
     // The channel name is untrusted input and may not be a string.
     checkChannelName(channel);
     const key = keyOf(action, channel);
@@ -125,15 +135,18 @@ export class ClientRights {
       const waiting = this.#startWaiting(channel);
       const { revocations } = waiting;
       const renewals = this.#renewals;
-      const right = this.#rights.get(key) ?? this.#ask(action, channel);
-      this.#rights.set(key, right);
-      this.#trim();
+      const right = this.#rights.get(key) ?? { grant: this.#ask(action, channel), bytes: RIGHT_BYTES };
+      this.#cache(key, right, right.bytes);
       try {
-        const granted = await right;
+        const granted = await right.grant;
+        // A character of a string takes up to two bytes.
+        if (this.#rights.get(key) === right) {
+          this.#cache(key, right, RIGHT_BYTES + 2 * (granted.info?.length ?? 0));
+        }
         // After a revocation or a renewal during the wait, `granted` is stale, so the loop checks again.
         if (waiting.revocations === revocations && this.#renewals === renewals) return granted;
       } catch (thrown) {
-        if (this.#rights.get(key) === right) this.#rights.delete(key);
+        if (this.#rights.get(key) === right) this.#forget(key);
         this.#trim();
         // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
@@ -164,18 +177,32 @@ export class ClientRights {
     return waiting;
   }
 
+  /** Adds a right to the cache, or updates its size. */
+  #cache(key: string, right: Right, bytes: number): void {
+    this.#bytes += bytes - (this.#rights.get(key)?.bytes ?? 0);
+    right.bytes = bytes;
+    this.#rights.set(key, right);
+    this.#trim();
+  }
+
+  #forget(key: string): void {
+    this.#bytes -= this.#rights.get(key)?.bytes ?? 0;
+    this.#rights.delete(key);
+  }
+
   /** Counts the cached rights in the node's budget, and drops the oldest ones that do not fit. */
   #trim(): void {
     const { rightsBudget } = this.#serving.channels;
-    rightsBudget.give(this.#budgeted * RIGHT_BYTES);
-    const fitting = Math.floor((rightsBudget.bytesMax - rightsBudget.used) / RIGHT_BYTES);
-    const kept = this.#hasEnded ? 0 : Math.min(this.#rights.size, RIGHTS_MAX, OWN_RIGHTS + fitting);
-    this.#budgeted = Math.max(kept - OWN_RIGHTS, 0);
-    rightsBudget.add(this.#budgeted * RIGHT_BYTES);
-    while (this.#rights.size > kept) this.#rights.delete(this.#rights.keys().next().value as string);
+    rightsBudget.give(this.#budgetedBytes);
+    const bytesMax = this.#hasEnded ? 0 : OWN_BYTES + Math.max(rightsBudget.bytesMax - rightsBudget.used, 0);
+    while (this.#bytes > bytesMax || this.#rights.size > RIGHTS_MAX) {
+      this.#forget(this.#rights.keys().next().value as string);
+    }
+    this.#budgetedBytes = Math.max(this.#bytes - OWN_BYTES, 0);
+    rightsBudget.add(this.#budgetedBytes);
   }
 
-  async #ask(action: Action, name: string): Promise<MemberOptions> {
+  async #ask(action: Action, name: string): Promise<Grant> {
     const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
     if (this.#authorize === undefined) {
       if (this.#serving.dev) return {};
@@ -196,8 +223,7 @@ export class ClientRights {
     }
     if (answer === true) return {};
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      if (action === "subscribe") await this.#checkInfo(answer);
-      return answer;
+      return action === "subscribe" ? await this.#grantOf(answer) : {};
     }
     if (answer) {
       this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
@@ -209,19 +235,19 @@ export class ClientRights {
     throw refuse("you may not do this");
   }
 
-  /** Rejects if the `info` is invalid. Skips the check if the client has disconnected in the meantime. */
-  async #checkInfo(options: MemberOptions): Promise<void> {
+  /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
+  async #grantOf(options: MemberOptions): Promise<Grant> {
     const { clock, channels } = this.#serving;
-    const error = await channels.infoChecks.call(() => {
+    const result = await channels.infoChecks.call<Grant | { error: unknown }>(() => {
       const startedAt = clock.now();
       try {
-        if (!this.#hasEnded) infoOf(options);
-        return { result: undefined, cost: 0 };
-      } catch (thrown) {
-        return { result: thrown, cost: clock.now() - startedAt };
+        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: 0 };
+      } catch (error) {
+        return { result: { error }, cost: clock.now() - startedAt };
       }
     }, this);
-    if (error !== undefined) throw error;
+    if ("error" in result) throw result.error;
+    return result;
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */
@@ -269,7 +295,7 @@ function withConnectionId(identity: Identity, connectionId: string): ChannelAcce
   return Object.setPrototypeOf(copy, new Proxy(identity, { get }));
 }
 
-function givenBy({ channels = {} }: IdentityCopy): Map<string, MemberOptions> {
+function givenBy({ channels = {} }: IdentityCopy): Map<string, Grant> {
   return new Map(Object.entries(channels));
 }
 

@@ -15,7 +15,7 @@ import {
 } from "../../src/client_protocol.ts";
 import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
-import { utf8 } from "../../src/lib/bytes.ts";
+import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
@@ -392,6 +392,28 @@ describe("a client", () => {
     expect(await codeOf(alice.check("publish", "secret"))).toBe("unauthorized");
     expect(budget.used).toBe(usedBefore);
     expect([await callsFor(alice, 65), await callsFor(alice, 65)]).toEqual([1, 0]);
+    await sim.stop();
+  });
+
+  test("a cached right to publish or to see members does not keep the info that authorize has returned", async () => {
+    const sim = new SimCluster(3);
+    const { serving } = (await sim.node("a")).cluster;
+    const rights = new ClientRights(serving, () => ({ info: "x".repeat(1e6) }), "eve", copyIdentity({}));
+    for (const action of ["publish", "presence"] as const) {
+      expect(Object.keys(await rights.check(action, "room"))).toEqual([]);
+    }
+    await sim.stop();
+  });
+
+  test("the info of a cached right counts towards the budget for cached rights", async () => {
+    const sim = new SimCluster(3);
+    const { serving } = (await sim.node("a")).cluster;
+    const budget = serving.channels.rightsBudget;
+    const rights = new ClientRights(serving, () => ({ info: "x".repeat(1_000) }), "eve", copyIdentity({}));
+    for (let index = 0; index < 1_000; index++) await rights.check("subscribe", `${index}`);
+    expect(budget.used).toBeGreaterThan(1_000 * (RIGHT_BYTES + 1_000));
+    for (let index = 0; index < 1_000; index++) rights.revoke(`${index}`);
+    expect(budget.used).toBe(0);
     await sim.stop();
   });
 
@@ -1080,6 +1102,73 @@ describe("a node on which too many channel requests wait", () => {
   });
 });
 
+describe("a client that reads more slowly than members join and leave", () => {
+  /** Starts a node on which Alice watches `rooms` and reads 2 Mbit/s. */
+  async function watching(rooms: readonly string[]) {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { "*": { presence: true } } });
+    const { cluster } = node;
+    const { channels } = cluster.serving;
+    const [alice, eve] = [node.connectSdk("alice", 250), node.connect("eve")];
+    for (const room of rooms) await sim.settle(channels.subscribe("alice", alice, room, { presence: true }));
+    return {
+      clock: sim.clock,
+      cluster,
+      alice,
+      frames: () => alice.received.map((frame) => decodeToClient(frame as Bytes)),
+      /** Lets Eve join and leave `room`, which causes 2 KB of events. */
+      async visit(room: string): Promise<void> {
+        await cluster.channel(room).add("eve", { info: "x".repeat(1_000) });
+        channels.unsubscribe("eve", eve, room);
+      },
+      [Symbol.asyncDispose]: () => sim.stop(),
+    };
+  }
+
+  test.each([1, 300])("a slow watcher of %i channels stays connected and gets all events", async (count) => {
+    const rooms = Array.from({ length: count }, (_, index) => `${index}`);
+    await using it = await watching(rooms);
+    for (let visits = 0; visits < 1_800; visits++) {
+      await it.visit(rooms[visits % count] as string);
+      await it.clock.advance(2);
+    }
+    expect(await it.cluster.channel("0").publish("hi")).toEqual({ connections: 1, unknown: 0 });
+    await it.clock.advance(20_000);
+    expect(it.alice.closedWith).toBeUndefined();
+    const events = it.frames().flatMap((frame) => frame.kind === "presence" ? frame : []);
+    const visits = Array.from({ length: 1_800 / count }, () => ["join", "leave"] as const).flat();
+    for (const room of rooms) {
+      expect(events.filter(({ channel }) => channel === room).map(({ event }) => event)).toEqual(visits);
+    }
+  });
+
+  test("publications and the events of a quiet channel do not wait for a slow watcher's backlog", async () => {
+    await using it = await watching(["busy", "quiet"]);
+    for (let visits = 0; visits < 1_800; visits++) await it.visit("busy");
+    await it.visit("quiet");
+    await it.cluster.channel("quiet").publish("hi");
+    await it.clock.advance(1_500);
+    const quiet = it.frames().filter((frame) => "channel" in frame && frame.channel === "quiet");
+    expect(quiet.map(({ kind }) => kind).sort()).toEqual(["presence", "presence", "publication"]);
+  });
+
+  test("a watcher that has stopped reading gets a `missed` frame instead of megabytes of events", async () => {
+    await using it = await watching(["room"]);
+    it.alice.bytesPerMs = 0;
+    for (let visits = 0; visits < 7_000; visits++) await it.visit("room");
+    it.alice.bytesPerMs = Infinity;
+    await it.clock.advance(10);
+    expect(it.alice.closedWith).toBeUndefined();
+    expect(it.frames().filter(({ kind }) => kind === "missed")).toHaveLength(1);
+    expect(it.alice.received.length).toBeLessThan(7_000);
+  });
+});
+
+/** Returns the parts of an outbox that `Feeds` uses. The outbox never runs out of room. */
+function unlimitedOutbox(clock: SimClock): Outbox {
+  return { sink: new FakeSink(clock), options: { outboxBytesMax: Infinity } } as unknown as Outbox;
+}
+
 test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
   const clock = new SimClock();
   const received: string[] = [];
@@ -1092,7 +1181,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
     emit = listener;
     return () => {};
   };
-  feeds.add("room", { watch }, { sink: new FakeSink(clock) } as unknown as Outbox);
+  feeds.add("room", { watch }, unlimitedOutbox(clock));
   const burst = async (count: number): Promise<string[]> => {
     const ids = Array.from({ length: count }, (_, index) => `${index}`);
     for (const connectionId of ids) {
@@ -1112,7 +1201,7 @@ test("the waiting presence events of all channels share one limit, and a watcher
   const clock = new SimClock();
   const received: string[] = [];
   const feeds = new Feeds(clock, (_outbox, bytes) => void received.push(decodeToClient(bytes).kind), 0);
-  const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
+  const outbox = unlimitedOutbox(clock);
   const listeners: ((event: "join", member: Member) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
     listeners.push(listener);
@@ -1143,7 +1232,7 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
       return () => {};
     };
     for (let count = 0; count < 1_000; count++) {
-      const outbox = { sink: new FakeSink(clock) } as unknown as Outbox;
+      const outbox = unlimitedOutbox(clock);
       if (name === "quiet") quietOutboxes.add(outbox);
       feeds.add(name, { watch }, outbox);
     }

@@ -291,8 +291,9 @@ test("a client cannot subscribe if the server has neither authorize nor the opti
 test("copyIdentity() stores an `info` only once if several channels have the same one", () => {
   const info = { name: "Eve" };
   const { channels } = copyIdentity({ channels: { a: { info }, b: { info: 1 }, c: { info }, d: {} } });
-  expect(channels).toEqual({ a: { info }, b: { info: 1 }, c: { info }, d: {} });
-  expect(channels?.["c"]?.info).toBe(channels?.["a"]?.info);
+  const text = JSON.stringify(info);
+  expect(channels).toEqual({ a: { info: text }, b: { info: "1" }, c: { info: text }, d: {} });
+  expect(channels?.["c"]).toBe(channels?.["a"]);
 });
 
 describe("new credentials", () => {

@@ -335,7 +335,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that was removed from a channel goes on publishing there",
     file: "src/server/client_rights.ts",
-    guard: "this.#rights.delete(keyOf(action, channel));",
+    guard: "this.#forget(keyOf(action, channel));",
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName: "removing a client from a channel clears the client's cached permissions for that channel",
@@ -365,9 +365,9 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "an identity whose getter throws is refused, in a handshake and in a renewal",
   },
   {
-    harm: "a client that chooses its info fills the node's memory with one parsed copy for each channel",
+    harm: "a client that chooses its info fills the node's memory with one copy for each channel",
     file: "src/server/admission.ts",
-    guard: "copies.set(text, copy);",
+    guard: "grants.set(info, grant);",
     instead: "",
     testFile: "test/channel/rights.test.ts",
     testName: "copyIdentity() stores an `info` only once if several channels have the same one",
@@ -652,6 +652,22 @@ const PROTECTIONS: readonly Guard[] = [
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
+  },
+  {
+    harm: "a client that keeps joining and leaving gets slower members closed as slow consumers",
+    file: "src/channel/feeds.ts",
+    guard: "client.credit -= bytes;",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "publications and the events of a quiet channel do not wait for a slow watcher's backlog",
+  },
+  {
+    harm: "clients fill a node's memory with the info of cached rights",
+    file: "src/server/client_rights.ts",
+    guard: "2 * (granted.info?.length ?? 0)",
+    instead: "0",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "the info of a cached right counts towards the budget for cached rights",
   },
   {
     harm: "clients with many channels block a node by renewing their credentials",
@@ -983,8 +999,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "many connections fill a node's memory with cached rights",
     file: "src/server/client_rights.ts",
-    guard: "RIGHTS_MAX, OWN_RIGHTS + fitting);",
-    instead: "RIGHTS_MAX);",
+    guard: "this.#bytes > bytesMax ||",
+    instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName: "clients share one budget for cached rights, and each client can always cache 64",
   },
