@@ -1,23 +1,23 @@
 import { personOf } from "../client_protocol.ts";
-import type { Member } from "./contract.ts";
+import type { StoredMember } from "./stored_member.ts";
 
 /**
  * Turns one channel's connection changes into `join` and `leave` events for people (see `personOf()`). A
  * person is in the channel while they have a connection or a grace period.
  */
 export class Attendance {
-  readonly #hasGracePeriod: (member: Member) => boolean;
-  readonly #emit: (event: "join" | "leave", member: Member) => void;
+  readonly #hasGracePeriod: (member: StoredMember) => boolean;
+  readonly #emit: (event: "join" | "leave", member: StoredMember) => void;
   /** The connections in the channel, by connectionId. */
-  readonly #members = new Map<string, Member>();
+  readonly #members = new Map<string, StoredMember>();
   /** The number of connections of each connected person. */
   readonly #counts = new Map<string, number>();
 
   /** `connected` lists the initial members. They cause no `join`. */
   constructor(
-    connected: Iterable<Member>,
-    hasGracePeriod: (member: Member) => boolean,
-    emit: (event: "join" | "leave", member: Member) => void,
+    connected: Iterable<StoredMember>,
+    hasGracePeriod: (member: StoredMember) => boolean,
+    emit: (event: "join" | "leave", member: StoredMember) => void,
   ) {
     this.#hasGracePeriod = hasGracePeriod;
     this.#emit = emit;
@@ -25,7 +25,7 @@ export class Attendance {
   }
 
   /** Adds or updates a connection. Emits `join` if the person is new to the channel and `isNews` is true. */
-  present(member: Member, isNews: boolean): void {
+  present(member: StoredMember, isNews: boolean): void {
     const wasInChannel = this.#isInChannel(member);
     this.#count(member, 1);
     // Replaces any earlier member with this connectionId. That member may be a different user, who then leaves.
@@ -44,20 +44,20 @@ export class Attendance {
   }
 
   /** Emits `leave` unless the person is still in the channel. Must be called when a grace period expires. */
-  leaveIfGone(member: Member): void {
+  leaveIfGone(member: StoredMember): void {
     if (!this.#isInChannel(member)) this.#emit("leave", member);
   }
 
   /** Returns a connection's details, or undefined once `absent()` has been called for it. */
-  memberOf(connectionId: string): Member | undefined {
+  memberOf(connectionId: string): StoredMember | undefined {
     return this.#members.get(connectionId);
   }
 
-  #isInChannel(member: Member): boolean {
+  #isInChannel(member: StoredMember): boolean {
     return this.#counts.has(personOf(member)) || this.#hasGracePeriod(member);
   }
 
-  #count(member: Member, difference: 1 | -1): void {
+  #count(member: StoredMember, difference: 1 | -1): void {
     const person = personOf(member);
     const count = (this.#counts.get(person) ?? 0) + difference;
     if (count === 0) this.#counts.delete(person);

@@ -1,12 +1,12 @@
 import { personOf } from "../client_protocol.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
-import type { Member } from "./contract.ts";
+import type { StoredMember } from "./stored_member.ts";
 
 interface GracePeriod {
   readonly channel: string;
   /** The connection that the person has lost. */
-  readonly member: Member;
+  readonly member: StoredMember;
   /** How much the member counts towards this node's `nodeSubscriptionsMax`. */
   readonly weight: number;
 }
@@ -24,7 +24,7 @@ export class GracePeriods {
   #weight = 0;
   #stopped = false;
 
-  constructor(clock: Clock, onExpired: (channel: string, member: Member) => void) {
+  constructor(clock: Clock, onExpired: (channel: string, member: StoredMember) => void) {
     this.#clock = clock;
     this.#deadlines = new Deadlines(clock, ({ channel, member, weight }) => {
       this.#weight -= weight;
@@ -56,7 +56,7 @@ export class GracePeriods {
     this.#running.set(channel, people);
   }
 
-  cancel(channel: string, member: Member): void {
+  cancel(channel: string, member: StoredMember): void {
     const people = this.#running.get(channel);
     const deadline = people?.get(personOf(member));
     if (people === undefined || deadline === undefined) return;
@@ -70,7 +70,7 @@ export class GracePeriods {
     this.#deadlines.cancel(deadline);
   }
 
-  has(channel: string, member: Member): boolean {
+  has(channel: string, member: StoredMember): boolean {
     return this.#running.get(channel)?.has(personOf(member)) === true;
   }
 
@@ -79,7 +79,7 @@ export class GracePeriods {
   }
 
   /** Returns the lost connection of each person who has a grace period and no connection in `connected`. */
-  awaited(channel: string, connected: readonly Member[]): Member[] {
+  awaited(channel: string, connected: readonly StoredMember[]): StoredMember[] {
     if (!this.#running.has(channel)) return [];
     const people = new Map(this.#running.get(channel));
     for (const member of connected) people.delete(personOf(member));

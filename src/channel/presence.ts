@@ -8,6 +8,7 @@ import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import { GracePeriods } from "./grace_periods.ts";
+import { decodeMember, encodeMember, type StoredMember, withParsedInfo } from "./stored_member.ts";
 import { type Subscription, subscriptionWeight } from "./subscriptions.ts";
 
 /**
@@ -83,9 +84,9 @@ export class Presence {
   }
 
   /** Announces one of this node's connections as a member, or updates the member's `info`. */
-  put(channel: string, { connectionId, userId, joinedAt, info }: Subscription): void {
-    const value = `[${JSON.stringify(userId)},${joinedAt},${info}]`;
-    this.#claims.put(channel + SEPARATOR + connectionId, ++this.#lastHandle, value);
+  put(channel: string, subscription: Subscription): void {
+    const id = channel + SEPARATOR + subscription.connectionId;
+    this.#claims.put(id, ++this.#lastHandle, encodeMember(subscription));
   }
 
   /**
@@ -105,7 +106,7 @@ export class Presence {
    */
   members(channel: string): Member[] {
     const connected = this.#connected(channel);
-    return this.#gracePeriods.awaited(channel, connected).concat(connected);
+    return this.#gracePeriods.awaited(channel, connected).concat(connected).map(withParsedInfo);
   }
 
   /** Returns the number of a channel's connections and grace periods, which is the cost of `members()`. */
@@ -119,9 +120,9 @@ export class Presence {
     return this.#watches.has(channel) ? 0 : this.countOf(channel);
   }
 
-  #connected(channel: string): Member[] {
+  #connected(channel: string): StoredMember[] {
     const attendance = this.#watches.get(channel)?.attendance;
-    const members: Member[] = [];
+    const members: StoredMember[] = [];
     for (const id of this.#members.get(channel) ?? []) {
       // `memberOf()` supplies a member that has moved, while its old node's `LEFT` entry hides the new entry.
       const member = this.#member(id) ?? attendance?.memberOf(connectionIdIn(id));
@@ -138,10 +139,13 @@ export class Presence {
     let watch = this.#watches.get(channel);
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
-      const hasGracePeriod = (member: Member): boolean => this.#gracePeriods.has(channel, member);
-      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, member) => {
-        if (event === "leave") this.#earlyLeaves?.add(personIn(channel, member));
-        for (const each of listeners) this.#claims.guard(event, () => each(event, member));
+      const hasGracePeriod = (member: StoredMember): boolean => this.#gracePeriods.has(channel, member);
+      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, stored) => {
+        if (event === "leave") this.#earlyLeaves?.add(personIn(channel, stored));
+        let member: Member | undefined;
+        for (const each of listeners) {
+          this.#claims.guard(event, () => each(event, member ??= withParsedInfo(stored)));
+        }
       });
       this.#watches.set(channel, watch = { attendance, listeners });
     }
@@ -209,28 +213,23 @@ export class Presence {
   #startGracePeriod(channel: string, { id, previous }: WinnerChange): void {
     if (previous === undefined || previous.value === LEFT) return;
     if (this.#claims.table.claim(previous.owner, id) !== NONE) return;
-    const member = decodeMember(id, previous.owner, previous.value);
+    const member = decodeMember(connectionIdIn(id), previous.owner.nodeId, previous.value);
     const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
-    const weight = previous.owner === this.#claims.self ? subscriptionWeight(JSON.stringify(member.info)) : 0;
+    const weight = previous.owner === this.#claims.self ? subscriptionWeight(member.info) : 0;
     this.#gracePeriods.start({ channel, member, weight }, lostAt + this.#leaveDelayMsOf(channel));
   }
 
   /** Also returns a lost node's member until `#changed()` has started the member's grace period. */
-  #member(id: string): Member | undefined {
+  #member(id: string): StoredMember | undefined {
     const { table } = this.#claims;
     const slot = table.reportedWinner(id);
     if (slot === NONE || table.valueAt(slot) === LEFT) return undefined;
-    return decodeMember(id, table.ownerAt(slot), table.valueAt(slot));
+    return decodeMember(connectionIdIn(id), table.ownerAt(slot).nodeId, table.valueAt(slot));
   }
 }
 
 function personIn(channel: string, member: Member): string {
   return JSON.stringify([channel, personOf(member)]);
-}
-
-function decodeMember(id: string, { nodeId }: Owner, value: string): Member {
-  const [userId, joinedAt, info] = JSON.parse(value) as [string | null, number, unknown];
-  return { connectionId: connectionIdIn(id), userId, info, nodeId, joinedAt };
 }
 
 /**

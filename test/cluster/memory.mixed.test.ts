@@ -17,6 +17,16 @@ test("a node frees the long replies that it cannot send to a client that never r
   expect(Number(kept)).toBeLessThan(50);
 }, 30_000);
 
+test(
+  "a node keeps the info of a member as text, because parsed JSON can be twenty times as large",
+  async () => {
+    await using child = startWithGc("info_memory.ts");
+    const [, connected, disconnected] = await child.waitFor(/(-?\d+) bytes while connected, (-?\d+) in/);
+    expect(Math.max(Number(connected), Number(disconnected))).toBeLessThan(12_000);
+  },
+  30_000,
+);
+
 test("the reply cache stays within 32 MiB during a burst of concurrent requests", async () => {
   await using child = startWithGc("reply_cache_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
