@@ -87,6 +87,8 @@ export class DialLoop {
   readonly #searchBackoff: Backoff;
   #failureLogged = false;
   #isTried = false;
+  /** The IP addresses that `#dialNextAddress()` has yet to try. */
+  #untried: string[] | undefined;
 
   constructor({ url, nodeId, shareable, learnt }: DialledAddress, dialling: Dialling) {
     const { random } = dialling.context;
@@ -114,7 +116,10 @@ export class DialLoop {
     return this.#failures;
   }
 
-  /** Whether the first attempt has ended: a node at this address was verified, or the attempt has failed. */
+  /**
+   * Whether the first attempt has ended: a node at this address was verified, or the attempt has failed. If the
+   * attempt finds this node itself, it continues with the host name's other IP addresses.
+   */
   get isTried(): boolean {
     return this.#isTried;
   }
@@ -156,6 +161,8 @@ export class DialLoop {
   /** Stops retrying, because the node at this address is connected and verified. Open sockets stay open. */
   rest(): void {
     if (this.#state === "stopped") return;
+    const isSelf = this.#nodeId === this.#dialling.context.nodeId;
+    if (isSelf && this.#shareable && !this.#isTried) return void this.#dialNextAddress();
     this.#isTried = true;
     this.#failures = 0;
     this.#backoff.reset();
@@ -205,18 +212,45 @@ export class DialLoop {
    * (RFC 6724, section 6).
    */
   async #dialAnyAddress(): Promise<void> {
-    const { addressesOf, context: { random } } = this.#dialling;
+    const found = await this.#lookUp();
+    if (found !== undefined) this.#dialOneOf(found);
+  }
+
+  /**
+   * Continues a first attempt that has found only this node, until another node answers or no IP address is left.
+   * Otherwise, a new node would report that it is ready before it has met the running nodes.
+   */
+  async #dialNextAddress(): Promise<void> {
+    this.#cancel();
+    if (this.#untried === undefined) {
+      const found = await this.#lookUp();
+      if (found === undefined) return;
+      this.#untried = found.length > 1 ? found : [];
+    }
+    if (this.#untried.length > 0) return this.#dialOneOf(this.#untried);
+    this.#isTried = true;
+    this.rest();
+  }
+
+  /** Resolves with the host name's IP addresses, or with undefined if the lookup was cancelled. */
+  async #lookUp(): Promise<string[] | undefined> {
     const lookup = new AbortController();
     this.#state = "dialling";
     this.#dial = { cancel: () => lookup.abort() };
-    const url = new URL(this.url);
+    const { protocol, hostname } = new URL(this.url);
     // With TLS, dial the host name itself: the certificate is issued for the name, not its IP addresses.
-    const found = url.protocol === "ws:"
-      ? await addressesOf(url.hostname, lookup.signal).catch(() => [])
+    const found = protocol === "ws:"
+      ? await this.#dialling.addressesOf(hostname, lookup.signal).catch(() => [])
       : [];
-    if (lookup.signal.aborted) return;
+    return lookup.signal.aborted ? undefined : [...found];
+  }
+
+  /** Removes a random IP address from `addresses` and dials it. Dials the host name if the list is empty. */
+  #dialOneOf(addresses: string[]): void {
+    const url = new URL(this.url);
     const headers = { host: url.host };
-    url.hostname = found[Math.floor(random.float() * found.length)] ?? url.hostname;
+    const index = Math.floor(this.#dialling.context.random.float() * addresses.length);
+    url.hostname = addresses.splice(index, 1)[0] ?? url.hostname;
     this.#dialNow(url.href, headers);
   }
 

@@ -81,6 +81,27 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(whole, 20_000);
   });
 
+  test("a new node that finds itself behind a shared host name keeps discovering until it has met the others", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("a");
+    const b = await cluster.node("b", [{ url: origin("a") }]);
+    await cluster.clock.runUntil(() => b.joined("a"), 5_000);
+    const addressesOf = () => Promise.resolve(["c", "gone", "a", "also-gone"]);
+    const c = await cluster.node("c", [{ url: origin("all") }], { addressesOf });
+    cluster.share("all", [c.transport]);
+    await cluster.clock.runUntil(() => !c.transport.isDiscovering, 500);
+    expect(c.joined("a", "b")).toBe(true);
+  });
+
+  test("the first node behind a shared host name ends its discovery when it has tried each address", async () => {
+    const cluster = new WsCluster();
+    const addressesOf = () => Promise.resolve(["a", "gone"]);
+    const a = await cluster.node("a", [{ url: origin("all") }], { addressesOf });
+    cluster.share("all", [a.transport]);
+    await cluster.clock.runUntil(() => !a.transport.isDiscovering, 500);
+    expect(a.transport.listed()).toEqual([]);
+  });
+
   test("stopping a WsTransport cancels the timer that redials a load-balanced address", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("all") }]);
