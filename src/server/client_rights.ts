@@ -216,6 +216,7 @@ export class ClientRights {
       answer = await withDeadline(
         this.#serving.clock,
         () => authorize({ identity, kind: "channel", name, action }),
+        { unref: true },
       );
       if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {

@@ -3,17 +3,21 @@ import type { Clock } from "../lib/clock.ts";
 /** How long `authenticate` and `authorize` may take, in milliseconds. */
 export const DECISION_MS_MAX = 10_000;
 
-/** Resolves with the result of `decide()`. Rejects if `decide()` throws or exceeds `DECISION_MS_MAX`. */
+/**
+ * Resolves with the result of `decide()`. Rejects if `decide()` throws or exceeds `DECISION_MS_MAX`. With `unref`,
+ * the deadline does not keep the process alive. A handshake must not use that, because the application's
+ * `server.close()` may wait for the handshake, and the process would end before that call returns.
+ */
 export function withDeadline<Answer>(
   clock: Pick<Clock, "timer">,
   decide: () => Answer | Promise<Answer>,
+  { unref = false }: { unref?: boolean } = {},
 ): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const deadline = clock.timer(DECISION_MS_MAX, () => {
       reject(new Error(`no answer within ${DECISION_MS_MAX} ms`));
     });
-    // Otherwise, a hanging `decide()` would keep the process alive after the node has shut down.
-    deadline.unref?.();
+    if (unref) deadline.unref?.();
     Promise.resolve().then(decide).then(resolve, reject).then(() => deadline.cancel());
   });
 }

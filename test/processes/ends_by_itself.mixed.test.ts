@@ -8,6 +8,7 @@ import { Fleet } from "./fleet.ts";
 const PATIENCE_MS = 40_000;
 /** How long the test waits for a node to stop. A stopping node waits only 5 s for unresponsive clients. */
 const ENDS_MS = 10_000;
+const UNDECIDED = `${ROOT}/test/processes/undecided_child.ts`;
 const upgradeAs = (id: string): string =>
   `GET /ws?id=${id} HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\nconnection: upgrade\r\n` +
   "sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
@@ -43,9 +44,16 @@ describe.each(RUNTIMES)("the process of a node on %s", (runtime) => {
     PATIENCE_MS,
   );
 
-  test("a stopped node's process does not wait for a hanging authenticate or authorize", async () => {
-    const ended = await runChild(...commandFor(runtime, `${ROOT}/test/processes/undecided_child.ts`));
-    // A process that waited for their deadline would log that they have failed.
-    expect(ended).toMatchObject({ code: 0, output: "" });
+  test("a stopped node's process does not wait for a hanging authorize", async () => {
+    const ended = await runChild(...commandFor(runtime, UNDECIDED, ["authorize"]));
+    // A process that waited for the deadline would also log that `authorize` has failed.
+    expect(ended).toMatchObject({ code: 0, output: "closed\n" });
   }, PATIENCE_MS);
 });
+
+test("a process with a hanging authenticate keeps running until its HTTP server has closed", async () => {
+  await Promise.all(RUNTIMES.map(async (runtime) => {
+    const { output } = await runChild(...commandFor(runtime, UNDECIDED, ["authenticate"]));
+    expect(output).toMatch(/^closed$/m);
+  }));
+}, PATIENCE_MS);
