@@ -4,7 +4,7 @@
 import { decodePublication, encodeMissed, encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
-import type { Outbox, Pace } from "../connection/outbox.ts";
+import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
@@ -152,7 +152,7 @@ export class Channels {
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(
       clock,
-      (outbox, frame, pace, done) => this.#notify(outbox, frame, pace, done),
+      (outbox, frame, done) => this.#notify(outbox, frame, done),
       memory.bytesMax / 4,
     );
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
@@ -588,7 +588,7 @@ export class Channels {
    * Sends an SDK client a `presence` or `missed` frame. If the outbox is full, drops the frame and sends a
    * single `missed` frame once the outbox is writable, so that the client reloads the member list.
    */
-  #notify(outbox: Outbox, frame: Bytes, pace?: Pace, done?: () => void): void {
+  #notify(outbox: Outbox, frame: Bytes, done?: () => void): void {
     outbox.sendOnce(frame, frame.byteLength, (outcome) => {
       done?.();
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
@@ -597,7 +597,7 @@ export class Channels {
         this.#lagging.delete(outbox);
         this.#notify(outbox, encodeMissed());
       });
-    }, pace);
+    });
   }
 
   // --- Listeners of this process ---

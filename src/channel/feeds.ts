@@ -1,5 +1,5 @@
 import { encodeMissed, encodePresence } from "../client_protocol.ts";
-import type { Outbox, Pace } from "../connection/outbox.ts";
+import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -25,10 +25,10 @@ const LAG_BYTES_MAX = 8_388_608;
 const EVENT_OVERHEAD_BYTES = 256;
 
 /**
- * Presence frames may fill a quarter of a client's outbox. Further events wait in their feed. Otherwise, anybody who
- * may join and leave a channel could get its slower watchers closed as slow consumers.
+ * How many bytes of events may be in an outbox that is not quiet (see `Outbox.isQuiet`). Further events wait in their
+ * feed. Otherwise, anybody who may join and leave a channel could get its slower watchers closed as slow consumers.
  */
-const OUTBOX_SHARE = 4;
+const BUSY_BYTES_MAX = 4_096;
 
 /** A position in the linked list of a channel's events. `event` is undefined at the end of the list. */
 interface Position {
@@ -63,9 +63,9 @@ interface Watcher {
 /** The state that all watchers of one client share. */
 interface Client {
   readonly outbox: Outbox;
-  /** How many more bytes of frames the outbox may get: see `OUTBOX_SHARE`. */
-  credit: number;
-  /** The watchers that wait for credit, oldest first. Created on first use, to save memory. */
+  /** The total size of the events in the outbox. */
+  queuedBytes: number;
+  /** The watchers that wait for room in the outbox, oldest first. Created on first use, to save memory. */
   paused?: Set<Watcher>;
   /** Whether the client has a `#resume()` job. */
   hasJob: boolean;
@@ -74,7 +74,7 @@ interface Client {
 }
 
 /** Sends a frame to a client. Calls `done` when the frame has left the outbox or was dropped. */
-type Send = (outbox: Outbox, frame: Bytes, pace: Pace, done: () => void) => void;
+type Send = (outbox: Outbox, frame: Bytes, done: () => void) => void;
 
 /**
  * Sends `join` and `leave` events to SDK clients, spread over turns of the event loop. If a node with 3,000
@@ -111,7 +111,7 @@ export class Feeds {
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
     const client = this.#clients.get(outbox) ??
-      { outbox, credit: outbox.options.outboxBytesMax / OUTBOX_SHARE, hasJob: false, hasSkipped: false };
+      { outbox, queuedBytes: 0, hasJob: false, hasSkipped: false };
     this.#clients.set(outbox, client);
     const watcher = { feed, client, position: feed.end };
     feed.watchers.set(outbox.sink, watcher);
@@ -134,10 +134,17 @@ export class Feeds {
     this.#feeds.delete(name);
   }
 
-  /** Sends the pending events of channel `name` to one client now, even without credit. Returns their number. */
+  /**
+   * Sends the pending events of channel `name` to one client now, and returns their number. If they do not fit into
+   * the outbox, sends a `missed` frame instead.
+   */
   flush(name: string, sink: ConnectionSink): number {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
-    return watcher === undefined ? 0 : this.#catchUp(watcher, -Infinity);
+    if (watcher === undefined) return 0;
+    const { outbox } = watcher.client;
+    const bytesMax = Math.max(outbox.isQuiet ? outbox.options.outboxBytesMax * 3 / 4 : 0, BUSY_BYTES_MAX);
+    if (lagOf(watcher) > bytesMax) skip(watcher);
+    return this.#catchUp(watcher, () => true);
   }
 
   stop(): void {
@@ -182,22 +189,22 @@ export class Feeds {
     yield frames;
   }
 
-  /** Serves the paused watchers of a client in turn, while the client has credit. */
+  /** Serves the paused watchers of a client in turn, while its outbox has room. */
   *#resume(client: Client, paused: Set<Watcher>): Job {
     for (const watcher of paused) {
-      if (client.credit <= 0) break;
+      if (!hasRoom(client)) break;
       paused.delete(watcher);
       yield this.#serve(watcher);
     }
     client.hasJob = false;
   }
 
-  /** Sends a watcher its pending events, and pauses it if the credit runs out. Returns the number of events sent. */
+  /** Sends a watcher its pending events, and pauses it if the outbox has no room. Returns the number of events sent. */
   #serve(watcher: Watcher): number {
     const { feed, client } = watcher;
     // Must come first, because sending can evict the client, which removes the watcher.
     feed.upToDate.add(watcher);
-    const frames = this.#catchUp(watcher, 0);
+    const frames = this.#catchUp(watcher, hasRoom);
     if (watcher.position.event === undefined) return frames;
     feed.upToDate.delete(watcher);
     feed.behind.delete(watcher);
@@ -205,29 +212,27 @@ export class Feeds {
     return frames;
   }
 
-  /** Sends a watcher its pending events while the client's credit exceeds `creditMin`. Returns their number. */
-  #catchUp(watcher: Watcher, creditMin: number): number {
+  /** Sends a watcher its pending events while `maySend` returns true. Returns their number. */
+  #catchUp(watcher: Watcher, maySend: (client: Client) => boolean): number {
     const { client } = watcher;
     if (client.hasSkipped) {
       client.hasSkipped = false;
-      this.#sendTo(client, encodeMissed(), "burst");
+      this.#sendTo(client, encodeMissed());
     }
     let frames = 0;
-    for (; watcher.position.event !== undefined && client.credit > creditMin; frames++) {
+    for (; watcher.position.event !== undefined && maySend(client); frames++) {
       const { frame, next } = watcher.position.event;
       watcher.position = next;
-      // Several pending events may be a part of a larger burst. The node spreads the `leave` events of a lost
-      // node, or of grace periods that end together, over several turns before they even reach this feed.
-      this.#sendTo(client, frame, frames > 0 ? "delayed" : "burst");
+      this.#sendTo(client, frame);
     }
     return frames;
   }
 
-  #sendTo(client: Client, frame: Bytes, pace: Pace): void {
-    const bytes = frame.byteLength;
-    client.credit -= bytes;
-    this.#send(client.outbox, frame, pace, () => {
-      client.credit += bytes;
+  #sendTo(client: Client, frame: Bytes): void {
+    const bytes = frame.byteLength + EVENT_OVERHEAD_BYTES;
+    client.queuedBytes += bytes;
+    this.#send(client.outbox, frame, () => {
+      client.queuedBytes -= bytes;
       const { paused } = client;
       if (client.hasJob || paused === undefined || paused.size === 0) return;
       client.hasJob = true;
@@ -237,13 +242,29 @@ export class Feeds {
   }
 
   /** Drops the pending events of each watcher that is too far behind. */
-  #skipAhead({ watchers, end }: Feed): void {
+  #skipAhead({ watchers }: Feed): void {
     for (const watcher of watchers.values()) {
-      const { offset, event } = watcher.position;
-      const nodeLag = this.#nodeOffset - (event?.nodeOffset ?? Infinity);
-      if (end.offset - offset <= LAG_BYTES_MAX && nodeLag <= this.#nodeLagBytesMax) continue;
-      watcher.position = end;
-      watcher.client.hasSkipped = true;
+      const nodeLag = this.#nodeOffset - (watcher.position.event?.nodeOffset ?? Infinity);
+      if (lagOf(watcher) > LAG_BYTES_MAX || nodeLag > this.#nodeLagBytesMax) skip(watcher);
     }
   }
+}
+
+function hasRoom({ outbox, queuedBytes }: Client): boolean {
+  return outbox.isQuiet || queuedBytes < BUSY_BYTES_MAX;
+}
+
+/** Returns the size of a watcher's pending events, in bytes. */
+function lagOf({ feed, position }: Watcher): number {
+  return feed.end.offset - position.offset;
+}
+
+/**
+ * Drops a watcher's pending events. Also drops those of its client's paused watchers, because the `missed` frame
+ * makes the client reload all its channels.
+ */
+function skip(watcher: Watcher): void {
+  const { client } = watcher;
+  for (const each of [watcher, ...client.paused ?? []]) each.position = each.feed.end;
+  client.hasSkipped = true;
 }

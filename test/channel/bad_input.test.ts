@@ -1,7 +1,7 @@
 /** Clients that misuse channels. */
 import { describe, expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
-import { type ChannelAccess, connect, serve, silentLogger } from "../../mod.ts";
+import { type ChannelAccess, type ClusterOptions, connect, serve, silentLogger } from "../../mod.ts";
 import { infoOf } from "../../src/channel/contract.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberQueries } from "../../src/channel/member_queries.ts";
@@ -1104,21 +1104,24 @@ describe("a node on which too many channel requests wait", () => {
 
 describe("a client that reads more slowly than members join and leave", () => {
   /** Starts a node on which Alice watches `rooms` and reads 2 Mbit/s. */
-  async function watching(rooms: readonly string[]) {
+  async function watching(rooms: readonly string[], options: Partial<ClusterOptions> = {}) {
     const sim = new SimCluster(3);
-    const node = await sim.node("a", { channels: { "*": { presence: true } } });
+    const node = await sim.node("a", { channels: { "*": { presence: true } }, ...options });
     const { cluster } = node;
+    await sim.clock.runUntil(() => cluster.ready);
     const { channels } = cluster.serving;
     const [alice, eve] = [node.connectSdk("alice", 250), node.connect("eve")];
     for (const room of rooms) await sim.settle(channels.subscribe("alice", alice, room, { presence: true }));
     return {
       clock: sim.clock,
+      node,
       cluster,
       alice,
+      eve,
       frames: () => alice.received.map((frame) => decodeToClient(frame as Bytes)),
-      /** Lets Eve join and leave `room`, which causes 2 KB of events. */
-      async visit(room: string): Promise<void> {
-        await cluster.channel(room).add("eve", { info: "x".repeat(1_000) });
+      /** Lets Eve join and leave `room`, which causes 2 KB of events by default. */
+      async visit(room: string, info = "x".repeat(1_000)): Promise<void> {
+        await cluster.channel(room).add("eve", { info });
         channels.unsubscribe("eve", eve, room);
       },
       [Symbol.asyncDispose]: () => sim.stop(),
@@ -1152,6 +1155,53 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect(quiet.map(({ kind }) => kind).sort()).toEqual(["presence", "presence", "publication"]);
   });
 
+  test("presence events do not use up the memory for clients, so that no slow watcher is evicted", async () => {
+    await using it = await watching([], { clientBytesMax: 8_388_608 });
+    const watchers = Array.from({ length: 40 }, (_, index) => it.node.connectSdk(`${index}`, 0));
+    for (const [index, sink] of watchers.entries()) {
+      await it.cluster.serving.channels.subscribe(`${index}`, sink, "room", { presence: true });
+    }
+    for (let visits = 0; visits < 300; visits++) {
+      await it.visit("room", "");
+      await it.clock.advance(10);
+    }
+    expect(watchers.filter(({ closedWith }) => closedWith !== undefined)).toHaveLength(0);
+  });
+
+  test("presence events leave a slow watcher the bandwidth that its publications need", async () => {
+    await using it = await watching(["room"]);
+    for (let tenths = 0; tenths < 600; tenths++) {
+      void it.cluster.channel("room").publish("x".repeat(23_500)); // 94% of Alice's bandwidth
+      for (let visits = 0; visits < 5; visits++) await it.visit("room");
+      await it.clock.advance(100);
+    }
+    expect(it.cluster.stats().queuedBytes).toBeLessThan(524_288);
+    expect(it.alice.closedWith).toBeUndefined();
+  });
+
+  test("presence events do not prolong the burst of a client that has stopped reading", async () => {
+    await using it = await watching(["room"]);
+    it.alice.bytesPerMs = 0;
+    for (let seconds = 0; seconds < 15; seconds++) {
+      void it.cluster.channel("room").publish("x".repeat(200_000));
+      // Two events in one turn of the event loop.
+      void it.cluster.serving.channels.subscribe("eve", it.eve, "room", {});
+      it.cluster.serving.channels.unsubscribe("eve", it.eve, "room");
+      await it.clock.advance(1_000);
+    }
+    expect(it.alice.closedWith?.code).toBe(4008);
+  });
+
+  test("if megabytes of events wait for a client that asks for members, it gets one `missed` frame instead", async () => {
+    const rooms = ["a", "b", "c"];
+    await using it = await watching(rooms);
+    for (const room of rooms) for (let visits = 0; visits < 1_000; visits++) await it.visit(room);
+    for (const room of rooms) await it.cluster.serving.channels.membersJson(room, it.alice, () => {});
+    await it.clock.advance(1_500);
+    expect(it.cluster.stats().queuedBytes).toBe(0);
+    expect(it.frames().findIndex(({ kind }) => kind === "missed")).toBe(it.frames().length - 1);
+  });
+
   test("a watcher that has stopped reading gets a `missed` frame instead of megabytes of events", async () => {
     await using it = await watching(["room"]);
     it.alice.bytesPerMs = 0;
@@ -1166,7 +1216,11 @@ describe("a client that reads more slowly than members join and leave", () => {
 
 /** Returns the parts of an outbox that `Feeds` uses. The outbox never runs out of room. */
 function unlimitedOutbox(clock: SimClock): Outbox {
-  return { sink: new FakeSink(clock), options: { outboxBytesMax: Infinity } } as unknown as Outbox;
+  return {
+    sink: new FakeSink(clock),
+    options: { outboxBytesMax: Infinity },
+    isQuiet: true,
+  } as unknown as Outbox;
 }
 
 test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {

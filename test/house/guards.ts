@@ -647,8 +647,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients that keep joining and leaving a large channel fill a node's memory with waiting events",
     file: "src/channel/feeds.ts",
-    guard: "watcher.position = end;",
-    instead: "",
+    guard: "each.position = each.feed.end;",
+    instead: "void each;",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame",
@@ -656,7 +656,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that keeps joining and leaving gets slower members closed as slow consumers",
     file: "src/channel/feeds.ts",
-    guard: "client.credit -= bytes;",
+    guard: "client.queuedBytes += bytes;",
     instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName: "publications and the events of a quiet channel do not wait for a slow watcher's backlog",
