@@ -57,11 +57,13 @@ export function createCluster(options: ClusterOptions): ServableCluster {
     options: routerOptionsOf(resolved),
   });
   const usesBroker = typeof resolved.transportType === "string" && !isLister(transport);
+  // A node with a list knows whom it must wait for. Other nodes cannot know this until they have joined.
+  const mayOverlookNodes = usesBroker || resolved.bootstrapExpect !== undefined;
   const raft = !resolved.raft || resolved.guest
     ? undefined
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
-    : raftNode(links, transport, resolved, () => usesBroker && directory.joining);
+    : raftNode(links, transport, resolved, () => mayOverlookNodes && directory.joining);
   const parts = { links, directory, router, outboxes, raft, options: resolved };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
@@ -69,7 +71,7 @@ export function createCluster(options: ClusterOptions): ServableCluster {
 
 /**
  * Creates the Raft part of a node. It stores its log with SQLite if there is a `dataDir`. While
- * `isDiscovering` returns true, the node does not form a cluster by itself.
+ * `isDiscovering` returns true, the node forms no cluster by itself or with the nodes that it has found so far.
  */
 export function raftNode(
   links: ClusterLinks,

@@ -16,6 +16,10 @@ const LEARNT_ADDRESSES_MAX = 256;
 export class AddressBook {
   /** The dial loop for each address, by origin (`ws://host:port`). */
   readonly #loops = new Map<string, DialLoop>();
+  /** The single attempts of `#probe()`. */
+  readonly #probes: DialLoop[] = [];
+  /** The lookups of `#probe()` that are in progress. */
+  readonly #lookups = new Set<AbortController>();
   /** Addresses that were learnt from peers but lead to this node itself. */
   readonly #own = new Set<string>();
   readonly #channelName: string;
@@ -34,11 +38,13 @@ export class AddressBook {
       // Also dials the address that this node itself announces, because other nodes may share that address.
       const knownId = url === ownUrl ? this.#ownId : nodeId;
       this.#add(url, knownId, { learnt: false, shareable: nodeId === undefined });
+      if (nodeId === undefined) void this.#probe(url);
     }
   }
 
   stop(): void {
-    for (const loop of this.#loops.values()) loop.stop();
+    for (const lookup of this.#lookups) lookup.abort();
+    for (const loop of this.#allLoops) loop.stop();
     this.#loops.clear();
   }
 
@@ -82,7 +88,7 @@ export class AddressBook {
 
   /** True while any address is still on its first connection attempt. */
   get isDialling(): boolean {
-    return [...this.#loops.values()].some(({ isTried }) => !isTried);
+    return this.#lookups.size > 0 || this.#allLoops.some(({ isTried }) => !isTried);
   }
 
   /**
@@ -110,6 +116,37 @@ export class AddressBook {
     return this.#dialling.context.nodeId;
   }
 
+  get #allLoops(): DialLoop[] {
+    return [...this.#loops.values(), ...this.#probes];
+  }
+
+  /**
+   * If several nodes share the host name of `origin`, dials each of their IP addresses once. The name alone may lead
+   * to this node, to another new node, or to one that has stopped. This node would then be ready before it has met
+   * the running nodes.
+   */
+  async #probe(origin: string): Promise<void> {
+    const url = new URL(this.#channelName, origin);
+    // With TLS, the certificate is issued for the name, not its IP addresses.
+    if (url.protocol !== "ws:") return;
+    const lookup = new AbortController();
+    this.#lookups.add(lookup);
+    const found = await this.#dialling.addressesOf(url.hostname, lookup.signal).catch(() => []);
+    this.#lookups.delete(lookup);
+    if (lookup.signal.aborted) return;
+    const probedHost = url.host;
+    const isIpv6 = (address: string): boolean => address.startsWith("[");
+    for (const address of found) {
+      // A single host often has one IPv4 and one IPv6 address, and one of them may not answer.
+      if (found.filter((each) => isIpv6(each) === isIpv6(address)).length < 2) continue;
+      url.hostname = address;
+      const kind = { nodeId: undefined, learnt: false, shareable: false, probedHost };
+      const probe = new DialLoop({ url: url.href, ...kind }, this.#dialling);
+      this.#probes.push(probe);
+      probe.start();
+    }
+  }
+
   #add(
     origin: string,
     nodeId: string | undefined,
@@ -122,7 +159,7 @@ export class AddressBook {
   }
 
   #loopsTo(nodeId: string): DialLoop[] {
-    return [...this.#loops.values()].filter((loop) => loop.nodeId === nodeId);
+    return this.#allLoops.filter((loop) => loop.nodeId === nodeId);
   }
 
   /** Forgets all learnt addresses of `nodeId` except `url`, the one that the node now announces. */

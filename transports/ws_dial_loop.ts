@@ -64,12 +64,18 @@ export interface DialledAddress {
   readonly shareable: boolean;
   /** Whether this address was learnt from a peer. Otherwise it was configured. */
   readonly learnt: boolean;
+  /**
+   * Set if `url` has one of the IP addresses of this host, for example `chat-nodes:8080`. The loop then makes only
+   * one attempt.
+   */
+  readonly probedHost?: string;
 }
 
 export class DialLoop {
   readonly url: string;
   readonly learnt: boolean;
   readonly #dialling: Dialling;
+  readonly #probedHost: string | undefined;
   #nodeId: string | undefined;
   #shareable: boolean;
   #shared = false;
@@ -87,16 +93,15 @@ export class DialLoop {
   readonly #searchBackoff: Backoff;
   #failureLogged = false;
   #isTried = false;
-  /** The IP addresses that `#dialNextAddress()` has yet to try. */
-  #untried: string[] | undefined;
 
-  constructor({ url, nodeId, shareable, learnt }: DialledAddress, dialling: Dialling) {
+  constructor({ url, nodeId, shareable, learnt, probedHost }: DialledAddress, dialling: Dialling) {
     const { random } = dialling.context;
     this.url = url;
     this.learnt = learnt;
     this.#nodeId = nodeId;
     this.#shareable = shareable;
     this.#dialling = dialling;
+    this.#probedHost = probedHost;
     this.#backoff = new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
     this.#searchBackoff = new Backoff(random, SEARCH_MS_MIN, SEARCH_MS_MAX);
   }
@@ -116,10 +121,7 @@ export class DialLoop {
     return this.#failures;
   }
 
-  /**
-   * Whether the first attempt has ended: a node at this address was verified, or the attempt has failed. If the
-   * attempt finds this node itself, it continues with the host name's other IP addresses.
-   */
+  /** Whether the first attempt has ended: a node at this address was verified, or the attempt has failed. */
   get isTried(): boolean {
     return this.#isTried;
   }
@@ -161,9 +163,8 @@ export class DialLoop {
   /** Stops retrying, because the node at this address is connected and verified. Open sockets stay open. */
   rest(): void {
     if (this.#state === "stopped") return;
-    const isSelf = this.#nodeId === this.#dialling.context.nodeId;
-    if (isSelf && this.#shareable && !this.#isTried) return void this.#dialNextAddress();
     this.#isTried = true;
+    if (this.#probedHost !== undefined) return this.stop();
     this.#failures = 0;
     this.#backoff.reset();
     if (this.#failureLogged) {
@@ -194,7 +195,7 @@ export class DialLoop {
     this.#timer?.cancel();
     this.#state = "waiting";
     this.#timer = this.#dialling.context.clock.timer(delayMs, () => {
-      if (!this.#restIfReached()) this.#dialNow();
+      if (!this.#restIfReached()) this.#dialNow(this.url, this.#probedHost);
     });
   }
 
@@ -212,50 +213,25 @@ export class DialLoop {
    * (RFC 6724, section 6).
    */
   async #dialAnyAddress(): Promise<void> {
-    const found = await this.#lookUp();
-    if (found !== undefined) this.#dialOneOf(found);
-  }
-
-  /**
-   * Continues a first attempt that has found only this node, until another node answers or no IP address is left.
-   * Otherwise, a new node would report that it is ready before it has met the running nodes.
-   */
-  async #dialNextAddress(): Promise<void> {
-    this.#cancel();
-    if (this.#untried === undefined) {
-      const found = await this.#lookUp();
-      if (found === undefined) return;
-      this.#untried = found.length > 1 ? found : [];
-    }
-    if (this.#untried.length > 0) return this.#dialOneOf(this.#untried);
-    this.#isTried = true;
-    this.rest();
-  }
-
-  /** Resolves with the host name's IP addresses, or with undefined if the lookup was cancelled. */
-  async #lookUp(): Promise<string[] | undefined> {
+    const { addressesOf, context: { random } } = this.#dialling;
     const lookup = new AbortController();
     this.#state = "dialling";
     this.#dial = { cancel: () => lookup.abort() };
-    const { protocol, hostname } = new URL(this.url);
-    // With TLS, dial the host name itself: the certificate is issued for the name, not its IP addresses.
-    const found = protocol === "ws:"
-      ? await this.#dialling.addressesOf(hostname, lookup.signal).catch(() => [])
-      : [];
-    return lookup.signal.aborted ? undefined : [...found];
-  }
-
-  /** Removes a random IP address from `addresses` and dials it. Dials the host name if the list is empty. */
-  #dialOneOf(addresses: string[]): void {
     const url = new URL(this.url);
-    const headers = { host: url.host };
-    const index = Math.floor(this.#dialling.context.random.float() * addresses.length);
-    url.hostname = addresses.splice(index, 1)[0] ?? url.hostname;
-    this.#dialNow(url.href, headers);
+    // With TLS, dial the host name itself: the certificate is issued for the name, not its IP addresses.
+    const found = url.protocol === "ws:"
+      ? await addressesOf(url.hostname, lookup.signal).catch(() => [])
+      : [];
+    if (lookup.signal.aborted) return;
+    const { host } = url;
+    url.hostname = found[Math.floor(random.float() * found.length)] ?? url.hostname;
+    this.#dialNow(url.href, host);
   }
 
-  #dialNow(url = this.url, headers: Readonly<Record<string, string>> = {}): void {
+  /** `host` is the `Host` header, if it differs from the host of `url`. */
+  #dialNow(url: string, host: string | undefined): void {
     const { dialer, context: { clock, logger }, subprotocol, tls } = this.#dialling;
+    const headers: Record<string, string> = host === undefined ? {} : { host };
     const options = {
       clock,
       logger,
@@ -278,6 +254,7 @@ export class DialLoop {
   #failed(reason: string): void {
     if (this.#restIfReached()) return;
     this.#isTried = true;
+    if (this.#probedHost !== undefined) return this.stop();
     const { clock, logger, random } = this.#dialling.context;
     if (this.#failures++ === 0) this.#failingSince = clock.now();
     if (clock.now() - this.#failingSince >= WARNING_AFTER_MS && !this.#failureLogged) {

@@ -57,8 +57,8 @@ export interface RaftNodeContext {
    */
   readonly expected: () => Expectation;
   /**
-   * Whether this node is still looking for running nodes. Meanwhile, it does not form a cluster by itself,
-   * because one write to that cluster would keep it from joining an existing one. Default: false.
+   * Whether this node is still looking for running nodes. Meanwhile, it does not form a cluster by itself or by
+   * `bootstrapExpect`, because one write to that cluster would keep it from joining an existing one. Default: false.
    */
   readonly isDiscovering?: (() => boolean) | undefined;
   /**

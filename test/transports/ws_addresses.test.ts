@@ -93,6 +93,38 @@ describe("WsTransport", () => {
     expect(c.joined("a", "b")).toBe(true);
   });
 
+  test("a new node meets the running nodes, even if their shared host name leads it to another new node", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("old");
+    const other = await cluster.node("other");
+    const addressesOf = () => Promise.resolve(["other", "new", "old"]);
+    const node = await cluster.node("new", [{ url: origin("all") }], { addressesOf });
+    cluster.share("all", [other.transport]);
+    await cluster.clock.runUntil(() => !node.transport.isDiscovering, 500);
+    expect(node.joined("old", "other")).toBe(true);
+  });
+
+  test("a new node meets the running nodes at once, even if the first address of their host name hangs", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("old");
+    for (const name of ["all", "hung"]) cluster.network.silence(origin(name));
+    const addressesOf = () => Promise.resolve(["hung", "old"]);
+    const node = await cluster.node("new", [{ url: origin("all") }], { addressesOf });
+    await cluster.clock.runUntil(() => node.joined("old"), 500);
+    await cluster.clock.advance(60_000);
+    expect(cluster.network.dials.get(origin("hung"))).toBe(1);
+  });
+
+  test("a host name with one IPv4 and one IPv6 address is dialled only by its name", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("b");
+    cluster.network.silence(origin("[fd00::2]"));
+    const addressesOf = () => Promise.resolve(["10.0.0.2", "[fd00::2]"]);
+    const a = await cluster.node("a", [{ url: origin("b") }], { addressesOf });
+    await cluster.clock.runUntil(() => !a.transport.isDiscovering, 500);
+    expect([...cluster.network.dials.keys()]).toEqual([origin("b")]);
+  });
+
   test("the first node behind a shared host name ends its discovery when it has tried each address", async () => {
     const cluster = new WsCluster();
     const addressesOf = () => Promise.resolve(["a", "gone"]);

@@ -209,8 +209,9 @@ export class Membership implements MemberHolder {
     const verdict = "voters" in scene
       ? judgeMember(scene)
       : judgeNewcomer(scene, this.#context.hasWitnessProcess);
-    const formsAlone = verdict.kind === "form" && verdict.members.length === 1;
-    if (formsAlone && this.#context.isDiscovering?.() === true) return;
+    const isCounting = !("voters" in scene) && scene.own.expects.kind === "count";
+    const mayOverlookCluster = verdict.kind === "form" && (isCounting || verdict.members.length === 1);
+    if (mayOverlookCluster && this.#context.isDiscovering?.() === true) return;
     if (verdict.kind === "wait" && verdict.reason !== this.#reason) {
       this.#reason = verdict.reason;
       this.#context.logger[verdict.refused ? "error" : "info"]("this node has no cluster", {

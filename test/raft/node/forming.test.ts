@@ -90,6 +90,22 @@ describe("forming a cluster", () => {
     await sim.stop();
   });
 
+  test("nodes with the option `bootstrapExpect` form no cluster while they are still discovering others", async () => {
+    const sim = new SimRaft(4);
+    let isDiscovering = true;
+    for (const id of ["a", "b", "c"]) {
+      await sim.node(id, {
+        bootstrapExpect: 3,
+        isDiscovering: () => isDiscovering,
+      });
+    }
+    await sim.clock.advance(3_000);
+    for (const { raft } of sim.nodes) expect(raft.view().status).toBe("off");
+    isDiscovering = false;
+    await sim.led();
+    await sim.stop();
+  });
+
   test("nodes with the option `bootstrapExpect` form a cluster as soon as that many nodes are connected", async () => {
     const sim = new SimRaft(4);
     await sim.node("a", { bootstrapExpect: 3 });
