@@ -12,6 +12,8 @@ import type { StreamData } from "./cutter.ts";
  * - a `Blob` or `File`
  * - a `Response` or `Request`, whose body is sent
  * - text or bytes
+ *
+ * The bytes are not copied. A source must not change an array after it has yielded it, so it cannot reuse one buffer.
  */
 export type StreamSource =
   | ReadableStream<StreamData>
