@@ -82,7 +82,7 @@ export interface ChannelsContext {
     "joining" | "localConnection" | "localConnections" | "lookup" | "search"
   >;
   /** The memory budget for messages queued for this node's clients. */
-  readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
+  readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax" | "used">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -134,8 +134,8 @@ export class Channels {
   readonly #watchJobs: PacedJobs;
   readonly #closeJobs: PacedJobs;
   /**
-   * The outboxes that dropped a notification because they were full. When such an outbox has room again, this
-   * node sends its client a `missed` frame.
+   * The outboxes that dropped a `missed` frame because they were full. When such an outbox has room again, this
+   * node sends the frame again.
    */
   readonly #lagging = new Set<Outbox>();
   /** Set for `MISSED_PAUSE_MS` after a round of `missed` frames. `isDue` says that another round must follow. */
@@ -150,11 +150,7 @@ export class Channels {
     this.#audiences = new Audiences(context, () => this.#reportMissed());
     this.#listeners = new Emitter(logger);
     this.#presenceListeners = new PresenceListeners(logger);
-    this.#feeds = new Feeds(
-      clock,
-      (outbox, frame, done) => this.#notify(outbox, frame, done),
-      memory.bytesMax / 4,
-    );
+    this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.infoChecks = new PacedJobs(clock, TURN_REFUSALS_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
@@ -577,25 +573,21 @@ export class Channels {
       if (isDue) this.#reportMissed();
     });
     this.#missedPause = { timer, isDue: false };
-    const frame = encodeMissed();
     for (const { outbox } of this.#context.directory.localConnections()) {
       const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
-      if (isInChannel && outbox.sink.envelope !== undefined) this.#notify(outbox, frame);
+      if (isInChannel && outbox.sink.envelope !== undefined) this.#sendMissed(outbox);
     }
   }
 
-  /**
-   * Sends an SDK client a `presence` or `missed` frame. If the outbox is full, drops the frame and sends a
-   * single `missed` frame once the outbox is writable, so that the client reloads the member list.
-   */
-  #notify(outbox: Outbox, frame: Bytes, done?: () => void): void {
+  /** Sends an SDK client a `missed` frame. If the outbox is full, sends a single one once it is writable. */
+  #sendMissed(outbox: Outbox): void {
+    const frame = encodeMissed();
     outbox.sendOnce(frame, frame.byteLength, (outcome) => {
-      done?.();
       if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
       this.#lagging.add(outbox);
       outbox.whenWritable(() => {
         this.#lagging.delete(outbox);
-        this.#notify(outbox, encodeMissed());
+        this.#sendMissed(outbox);
       });
     });
   }

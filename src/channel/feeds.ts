@@ -1,4 +1,5 @@
 import { encodeMissed, encodePresence } from "../client_protocol.ts";
+import type { ClientMemory } from "../connection/client_memory.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -23,19 +24,19 @@ const STEP_FRAMES = 1_000;
 const LAG_BYTES_MAX = 8_388_608;
 /** The memory that an event takes in addition to its frame. */
 const EVENT_OVERHEAD_BYTES = 256;
-
 /**
- * How many bytes of events may be in an outbox that is not quiet (see `Outbox.isQuiet`). Further events wait in their
+ * Events may fill a quarter of an outbox, and a quarter of the memory for all outboxes. Further events wait in their
  * feed. Otherwise, anybody who may join and leave a channel could get its slower watchers closed as slow consumers.
  */
-const BUSY_BYTES_MAX = 4_096;
+const SHARE = 1 / 4;
+/** An outbox always takes this many bytes of events, so that other messages cannot starve them. */
+const OWN_BYTES = 4_096;
 
 /** A position in the linked list of a channel's events. `event` is undefined at the end of the list. */
 interface Position {
   /** The total size of all earlier events, in bytes. */
   readonly offset: number;
-  /** `nodeOffset` is like `offset`, but counts the events of all channels. */
-  event?: { readonly frame: Bytes; readonly next: Position; readonly nodeOffset: number };
+  event?: { readonly frame: Bytes; readonly next: Position };
 }
 
 /**
@@ -58,6 +59,8 @@ interface Watcher {
   readonly feed: Feed;
   readonly client: Client;
   position: Position;
+  /** The client's `missedFrames` when it last got the channel's member list, or began to watch. */
+  missedFrames: number;
 }
 
 /** The state that all watchers of one client share. */
@@ -71,10 +74,11 @@ interface Client {
   hasJob: boolean;
   /** Whether the client has skipped events, and has not been sent a `missed` frame yet. */
   hasSkipped: boolean;
+  /** How many `missed` frames the client has been sent. */
+  missedFrames: number;
 }
 
-/** Sends a frame to a client. Calls `done` when the frame has left the outbox or was dropped. */
-type Send = (outbox: Outbox, frame: Bytes, done: () => void) => void;
+type Memory = Pick<ClientMemory, "used" | "bytesMax">;
 
 /**
  * Sends `join` and `leave` events to SDK clients, spread over turns of the event loop. If a node with 3,000
@@ -83,19 +87,20 @@ type Send = (outbox: Outbox, frame: Bytes, done: () => void) => void;
  */
 export class Feeds {
   readonly #jobs: PacedJobs;
-  readonly #send: Send;
+  readonly #memory: Memory;
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
   readonly #clients = new WeakMap<Outbox, Client>();
+  /** Limits the pending events of all channels together. Checked like `LAG_BYTES_MAX`, so they can reach twice this. */
   readonly #nodeLagBytesMax: number;
   /** The total size of all events so far, in bytes. */
   #nodeOffset = 0;
 
-  /** `nodeLagBytesMax` limits the pending events of all channels together. `LAG_BYTES_MAX` is its minimum. */
-  constructor(clock: Clock, send: Send, nodeLagBytesMax: number) {
+  /** `memory` is the budget for the messages in all outboxes. */
+  constructor(clock: Clock, memory: Memory) {
     this.#jobs = new PacedJobs(clock, TURN_FRAMES);
-    this.#send = send;
-    this.#nodeLagBytesMax = Math.max(nodeLagBytesMax, LAG_BYTES_MAX);
+    this.#memory = memory;
+    this.#nodeLagBytesMax = Math.max(memory.bytesMax * SHARE, LAG_BYTES_MAX);
   }
 
   /** Starts sending a channel's future events to a client. Idempotent. */
@@ -111,9 +116,9 @@ export class Feeds {
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
     const client = this.#clients.get(outbox) ??
-      { outbox, queuedBytes: 0, hasJob: false, hasSkipped: false };
+      { outbox, queuedBytes: 0, hasJob: false, hasSkipped: false, missedFrames: 0 };
     this.#clients.set(outbox, client);
-    const watcher = { feed, client, position: feed.end };
+    const watcher = { feed, client, position: feed.end, missedFrames: client.missedFrames };
     feed.watchers.set(outbox.sink, watcher);
     feed.upToDate.add(watcher);
   }
@@ -135,15 +140,21 @@ export class Feeds {
   }
 
   /**
-   * Sends the pending events of channel `name` to one client now, and returns their number. If they do not fit into
-   * the outbox, sends a `missed` frame instead.
+   * Must be called before a client gets the member list of channel `name`. Sends the channel's pending events now,
+   * and returns their number. If they do not fit into the outbox, drops them.
    */
   flush(name: string, sink: ConnectionSink): number {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
     if (watcher === undefined) return 0;
-    const { outbox } = watcher.client;
-    const bytesMax = Math.max(outbox.isQuiet ? outbox.options.outboxBytesMax * 3 / 4 : 0, BUSY_BYTES_MAX);
-    if (lagOf(watcher) > bytesMax) skip(watcher);
+    const { feed, client } = watcher;
+    const roomBytes = this.#hasMemory ? client.outbox.options.outboxBytesMax - client.queuedBytes : 0;
+    if (lagOf(watcher) > Math.max(roomBytes, OWN_BYTES)) {
+      // After a `missed` frame, the client starts afresh from this list. Another such frame would make it reload
+      // again and again.
+      if (watcher.missedFrames < client.missedFrames) watcher.position = feed.end;
+      else skip(watcher);
+    }
+    watcher.missedFrames = client.missedFrames;
     return this.#catchUp(watcher, () => true);
   }
 
@@ -158,20 +169,18 @@ export class Feeds {
   #append(feed: Feed, frame: Bytes): void {
     const bytes = frame.byteLength + EVENT_OVERHEAD_BYTES;
     const next = { offset: feed.end.offset + bytes };
-    feed.end.event = { frame, next, nodeOffset: this.#nodeOffset };
+    feed.end.event = { frame, next };
     feed.end = next;
     this.#nodeOffset += bytes;
-    if (next.offset % LAG_BYTES_MAX < bytes) this.#skipAhead(feed);
-    if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) {
-      for (const each of this.#feeds.values()) this.#skipAhead(each);
-    }
+    if (next.offset % LAG_BYTES_MAX < bytes) skipAhead(feed, LAG_BYTES_MAX);
+    if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) this.#limitNodeLag();
     if (feed.upToDate.size === 0) return;
     for (const watcher of feed.upToDate) feed.behind.add(watcher);
     feed.upToDate.clear();
     if (feed.hasJob) return;
     feed.hasJob = true;
-    // Sends in a microtask, after the current membership change has finished. Sending can evict a slow
-    // client, which would start another membership change.
+    // Sends in a microtask, after the current membership change has finished. A sink may unregister its
+    // connection in `send()`, which would start another membership change.
     queueMicrotask(() => this.#jobs.run(this.#fanOut(feed)));
   }
 
@@ -192,7 +201,7 @@ export class Feeds {
   /** Serves the paused watchers of a client in turn, while its outbox has room. */
   *#resume(client: Client, paused: Set<Watcher>): Job {
     for (const watcher of paused) {
-      if (!hasRoom(client)) break;
+      if (!this.#hasRoom(client)) break;
       paused.delete(watcher);
       yield this.#serve(watcher);
     }
@@ -202,9 +211,9 @@ export class Feeds {
   /** Sends a watcher its pending events, and pauses it if the outbox has no room. Returns the number of events sent. */
   #serve(watcher: Watcher): number {
     const { feed, client } = watcher;
-    // Must come first, because sending can evict the client, which removes the watcher.
+    // Must come first, because a sink may unregister its connection in `send()`, which removes the watcher.
     feed.upToDate.add(watcher);
-    const frames = this.#catchUp(watcher, hasRoom);
+    const frames = this.#catchUp(watcher, () => this.#hasRoom(client));
     if (watcher.position.event === undefined) return frames;
     feed.upToDate.delete(watcher);
     feed.behind.delete(watcher);
@@ -213,14 +222,15 @@ export class Feeds {
   }
 
   /** Sends a watcher its pending events while `maySend` returns true. Returns their number. */
-  #catchUp(watcher: Watcher, maySend: (client: Client) => boolean): number {
+  #catchUp(watcher: Watcher, maySend: () => boolean): number {
     const { client } = watcher;
     if (client.hasSkipped) {
       client.hasSkipped = false;
+      client.missedFrames++;
       this.#sendTo(client, encodeMissed());
     }
     let frames = 0;
-    for (; watcher.position.event !== undefined && maySend(client); frames++) {
+    for (; watcher.position.event !== undefined && maySend(); frames++) {
       const { frame, next } = watcher.position.event;
       watcher.position = next;
       this.#sendTo(client, frame);
@@ -231,27 +241,49 @@ export class Feeds {
   #sendTo(client: Client, frame: Bytes): void {
     const bytes = frame.byteLength + EVENT_OVERHEAD_BYTES;
     client.queuedBytes += bytes;
-    this.#send(client.outbox, frame, () => {
+    const done = (): void => {
       client.queuedBytes -= bytes;
       const { paused } = client;
       if (client.hasJob || paused === undefined || paused.size === 0) return;
       client.hasJob = true;
       // Resumes in a microtask, because the outbox is still updating its queues.
       queueMicrotask(() => this.#jobs.run(this.#resume(client, paused)));
-    });
+    };
+    // Bypasses the outbox's own limit, at which an event would close the connection.
+    client.outbox.send(frame, frame.byteLength, done, Infinity, false);
   }
 
-  /** Drops the pending events of each watcher that is too far behind. */
-  #skipAhead({ watchers }: Feed): void {
-    for (const watcher of watchers.values()) {
-      const nodeLag = this.#nodeOffset - (watcher.position.event?.nodeOffset ?? Infinity);
-      if (lagOf(watcher) > LAG_BYTES_MAX || nodeLag > this.#nodeLagBytesMax) skip(watcher);
-    }
+  #hasRoom({ outbox, queuedBytes }: Client): boolean {
+    if (queuedBytes < OWN_BYTES) return true;
+    return this.#hasMemory && outbox.queuedBytes < outbox.options.outboxBytesMax * SHARE;
+  }
+
+  get #hasMemory(): boolean {
+    return this.#memory.used < this.#memory.bytesMax * SHARE;
+  }
+
+  /** Shortens the longest backlogs until those of all channels fit into `#nodeLagBytesMax`. */
+  #limitNodeLag(): void {
+    const feeds = [...this.#feeds.values()];
+    const backlogs = feeds.map(backlogOf);
+    const totalAt = (bytesMax: number): number =>
+      backlogs.reduce((sum, each) => sum + Math.min(each, bytesMax), 0);
+    let lagBytesMax = 2 * LAG_BYTES_MAX;
+    while (totalAt(lagBytesMax) > this.#nodeLagBytesMax) lagBytesMax /= 2;
+    for (const feed of feeds) skipAhead(feed, lagBytesMax);
   }
 }
 
-function hasRoom({ outbox, queuedBytes }: Client): boolean {
-  return outbox.isQuiet || queuedBytes < BUSY_BYTES_MAX;
+/** Returns the size of the events that a feed keeps in memory, in bytes. */
+function backlogOf({ watchers }: Feed): number {
+  let bytes = 0;
+  for (const watcher of watchers.values()) bytes = Math.max(bytes, lagOf(watcher));
+  return bytes;
+}
+
+/** Drops the pending events of each watcher that is more than `lagBytesMax` behind. */
+function skipAhead({ watchers }: Feed, lagBytesMax: number): void {
+  for (const watcher of watchers.values()) if (lagOf(watcher) > lagBytesMax) skip(watcher);
 }
 
 /** Returns the size of a watcher's pending events, in bytes. */

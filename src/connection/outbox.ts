@@ -214,11 +214,6 @@ export class Outbox implements Consumer {
     return this.#isAtLimit;
   }
 
-  /** Whether less than a quarter of this outbox is in use, and less than a quarter of the memory for all outboxes. */
-  get isQuiet(): boolean {
-    return this.#weight < this.options.outboxBytesMax / 4 && this.#memory.used < this.#memory.bytesMax / 4;
-  }
-
   /**
    * Sends `data`, which has `bytes` bytes (as UTF-8, if it is a string). Calls `done` exactly once, possibly
    * before this method returns. Do not change `data` before `done` is called. A message that still waits in

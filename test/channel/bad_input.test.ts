@@ -1202,6 +1202,43 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect(it.frames().findIndex(({ kind }) => kind === "missed")).toBe(it.frames().length - 1);
   });
 
+  test("a client that loads its member lists after a `missed` frame gets no second one", async () => {
+    await using it = await watching(["room"]);
+    const missed = (): number => it.frames().filter(({ kind }) => kind === "missed").length;
+    const counts: number[] = [];
+    for (let round = 0; round < 3; round++) {
+      for (let visits = 0; visits < 1_000; visits++) await it.visit("room");
+      await it.cluster.serving.channels.membersJson("room", it.alice, () => {});
+      await it.clock.advance(2_000);
+      counts.push(missed());
+    }
+    expect(counts).toEqual([1, 1, 2]);
+  });
+
+  test("a presence event does not close a watcher whose outbox is full", async () => {
+    await using it = await watching(["room"]);
+    it.alice.bytesPerMs = 0;
+    void it.cluster.routeMessage("alice", "x".repeat(1_048_576));
+    await it.clock.advance(2 * SLOW_MS);
+    void it.cluster.routeMessage("alice", "x".repeat(1_048_500));
+    await it.visit("room");
+    it.alice.bytesPerMs = Infinity;
+    await it.clock.advance(10);
+    expect([it.alice.closedWith, it.alice.received.length]).toEqual([undefined, 4]);
+  });
+
+  test("a slow watcher keeps its waiting events while other channels have many that nobody waits for", async () => {
+    await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
+    const bob = it.node.connectSdk("bob");
+    await it.cluster.serving.channels.subscribe("bob", bob, "busy", { presence: true });
+    it.alice.bytesPerMs = 0;
+    for (let visits = 0; visits < 200; visits++) await it.visit("room");
+    for (let visits = 0; visits < 7_000; visits++) await it.visit("busy");
+    it.alice.bytesPerMs = Infinity;
+    await it.clock.advance(10);
+    expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
+  });
+
   test("a watcher that has stopped reading gets a `missed` frame instead of megabytes of events", async () => {
     await using it = await watching(["room"]);
     it.alice.bytesPerMs = 0;
@@ -1215,27 +1252,25 @@ describe("a client that reads more slowly than members join and leave", () => {
 });
 
 /** Returns the parts of an outbox that `Feeds` uses. The outbox never runs out of room. */
-function unlimitedOutbox(clock: SimClock): Outbox {
-  return {
-    sink: new FakeSink(clock),
-    options: { outboxBytesMax: Infinity },
-    isQuiet: true,
-  } as unknown as Outbox;
+function unlimitedOutbox(clock: SimClock, send: (frame: Bytes) => void): Outbox {
+  const options = { outboxBytesMax: Infinity };
+  return { sink: new FakeSink(clock), options, queuedBytes: 0, send } as unknown as Outbox;
 }
 
 test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
   const clock = new SimClock();
   const received: string[] = [];
-  const feeds = new Feeds(clock, (_outbox, bytes) => {
+  const feeds = new Feeds(clock, { used: 0, bytesMax: Infinity });
+  const outbox = unlimitedOutbox(clock, (bytes) => {
     const frame = decodeToClient(bytes);
     received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
-  }, Infinity);
+  });
   let emit: (event: "join", member: Member) => void = () => {};
   const watch = (listener: typeof emit) => {
     emit = listener;
     return () => {};
   };
-  feeds.add("room", { watch }, unlimitedOutbox(clock));
+  feeds.add("room", { watch }, outbox);
   const burst = async (count: number): Promise<string[]> => {
     const ids = Array.from({ length: count }, (_, index) => `${index}`);
     for (const connectionId of ids) {
@@ -1254,8 +1289,8 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
 test("the waiting presence events of all channels share one limit, and a watcher of many gets one `missed` frame", async () => {
   const clock = new SimClock();
   const received: string[] = [];
-  const feeds = new Feeds(clock, (_outbox, bytes) => void received.push(decodeToClient(bytes).kind), 0);
-  const outbox = unlimitedOutbox(clock);
+  const feeds = new Feeds(clock, { used: 0, bytesMax: 1 });
+  const outbox = unlimitedOutbox(clock, (bytes) => void received.push(decodeToClient(bytes).kind));
   const listeners: ((event: "join", member: Member) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
     listeners.push(listener);
@@ -1272,23 +1307,16 @@ test("the waiting presence events of all channels share one limit, and a watcher
 test("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
   const clock = new SimClock();
   const frames = { busy: 0, quiet: 0 };
-  const quietOutboxes = new Set<Outbox>();
-  const feeds = new Feeds(
-    clock,
-    (outbox) => void frames[quietOutboxes.has(outbox) ? "quiet" : "busy"]++,
-    Infinity,
-  );
+  const feeds = new Feeds(clock, { used: 0, bytesMax: Infinity });
   /** Adds 1,000 watchers to a channel. Returns a function that emits a `join` there. */
-  const watched = (name: string): () => void => {
+  const watched = (name: "busy" | "quiet"): () => void => {
     let emit: (event: "join", member: Member) => void = () => {};
     const watch = (listener: typeof emit) => {
       emit = listener;
       return () => {};
     };
     for (let count = 0; count < 1_000; count++) {
-      const outbox = unlimitedOutbox(clock);
-      if (name === "quiet") quietOutboxes.add(outbox);
-      feeds.add(name, { watch }, outbox);
+      feeds.add(name, { watch }, unlimitedOutbox(clock, () => void frames[name]++));
     }
     return () => emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
   };

@@ -477,9 +477,9 @@ describe("channels", () => {
     expect([bob.closedWith, bob.received.length]).toEqual([undefined, 20]);
   });
 
-  test.each(["joins", "a partition"])(
-    "an SDK client whose outbox was full during %s is told once that it has missed something",
-    async (event) => {
+  test.each([["joins", 0, 2], ["a partition", 1, 0]] as const)(
+    "an SDK client whose outbox was full during %s later gets %i `missed` frames and %i events",
+    async (event, missed, events) => {
       await using it = await world({ ...ROOMS, slowConsumer: "wait" });
       const { sim, a } = it;
       const bob = a.connectSdk("bob", 0);
@@ -501,7 +501,8 @@ describe("channels", () => {
       }
       bob.bytesPerMs = Infinity;
       await sim.clock.advance(10);
-      expect(bob.received.filter((frame) => frame[0] === KIND.missed)).toHaveLength(1);
+      expect(bob.received.filter((frame) => frame[0] === KIND.missed)).toHaveLength(missed);
+      expect(bob.received.filter((frame) => frame[0] === KIND.presence)).toHaveLength(events);
     },
   );
 
