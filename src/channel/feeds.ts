@@ -70,8 +70,6 @@ interface Client {
   queuedBytes: number;
   /** The watchers that wait for room in the outbox, oldest first. Created on first use, to save memory. */
   paused?: Set<Watcher>;
-  /** Whether the client has a `#resume()` job. */
-  hasJob: boolean;
   /** Whether the client has skipped events, and has not been sent a `missed` frame yet. */
   hasSkipped: boolean;
   /** How many `missed` frames the client has been sent. */
@@ -91,6 +89,9 @@ export class Feeds {
   /** By channel. */
   readonly #feeds = new Map<string, Feed>();
   readonly #clients = new WeakMap<Outbox, Client>();
+  /** The clients with paused watchers whose outbox may have room again. */
+  readonly #resuming = new Set<Client>();
+  #hasResumeJob = false;
   /** Limits the pending events of all channels together. Checked like `LAG_BYTES_MAX`, so they can reach twice this. */
   readonly #nodeLagBytesMax: number;
   /** The total size of all events so far, in bytes. */
@@ -116,7 +117,7 @@ export class Feeds {
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
     const client = this.#clients.get(outbox) ??
-      { outbox, queuedBytes: 0, hasJob: false, hasSkipped: false, missedFrames: 0 };
+      { outbox, queuedBytes: 0, hasSkipped: false, missedFrames: 0 };
     this.#clients.set(outbox, client);
     const watcher = { feed, client, position: feed.end, missedFrames: client.missedFrames };
     feed.watchers.set(outbox.sink, watcher);
@@ -198,14 +199,25 @@ export class Feeds {
     yield frames;
   }
 
-  /** Serves the paused watchers of a client in turn, while its outbox has room. */
-  *#resume(client: Client, paused: Set<Watcher>): Job {
-    for (const watcher of paused) {
-      if (!this.#hasRoom(client)) break;
-      paused.delete(watcher);
-      yield this.#serve(watcher);
+  /**
+   * Serves the paused watchers of each resuming client, while its outbox has room. All clients share this job.
+   * With one job each, they would leave the channels' jobs almost no share of a turn.
+   */
+  *#resume(): Job {
+    let frames = 0;
+    for (const client of this.#resuming) {
+      this.#resuming.delete(client);
+      for (const watcher of client.paused ?? []) {
+        if (!this.#hasRoom(client)) break;
+        client.paused?.delete(watcher);
+        frames += this.#serve(watcher);
+        if (frames < STEP_FRAMES) continue;
+        yield frames;
+        frames = 0;
+      }
     }
-    client.hasJob = false;
+    this.#hasResumeJob = false;
+    yield frames;
   }
 
   /** Sends a watcher its pending events, and pauses it if the outbox has no room. Returns the number of events sent. */
@@ -243,11 +255,12 @@ export class Feeds {
     client.queuedBytes += bytes;
     const done = (): void => {
       client.queuedBytes -= bytes;
-      const { paused } = client;
-      if (client.hasJob || paused === undefined || paused.size === 0) return;
-      client.hasJob = true;
+      if (client.paused === undefined || client.paused.size === 0) return;
+      this.#resuming.add(client);
+      if (this.#hasResumeJob) return;
+      this.#hasResumeJob = true;
       // Resumes in a microtask, because the outbox is still updating its queues.
-      queueMicrotask(() => this.#jobs.run(this.#resume(client, paused)));
+      queueMicrotask(() => this.#jobs.run(this.#resume()));
     };
     // Bypasses the outbox's own limit, at which an event would close the connection.
     client.outbox.send(frame, frame.byteLength, done, Infinity, false);

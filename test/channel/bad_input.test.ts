@@ -1252,7 +1252,7 @@ describe("a client that reads more slowly than members join and leave", () => {
 });
 
 /** Returns the parts of an outbox that `Feeds` uses. The outbox never runs out of room. */
-function unlimitedOutbox(clock: SimClock, send: (frame: Bytes) => void): Outbox {
+function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
   const options = { outboxBytesMax: Infinity };
   return { sink: new FakeSink(clock), options, queuedBytes: 0, send } as unknown as Outbox;
 }
@@ -1262,7 +1262,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   const received: string[] = [];
   const feeds = new Feeds(clock, { used: 0, bytesMax: Infinity });
   const outbox = unlimitedOutbox(clock, (bytes) => {
-    const frame = decodeToClient(bytes);
+    const frame = decodeToClient(bytes as Bytes);
     received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
   });
   let emit: (event: "join", member: Member) => void = () => {};
@@ -1290,7 +1290,7 @@ test("the waiting presence events of all channels share one limit, and a watcher
   const clock = new SimClock();
   const received: string[] = [];
   const feeds = new Feeds(clock, { used: 0, bytesMax: 1 });
-  const outbox = unlimitedOutbox(clock, (bytes) => void received.push(decodeToClient(bytes).kind));
+  const outbox = unlimitedOutbox(clock, (bytes) => void received.push(decodeToClient(bytes as Bytes).kind));
   const listeners: ((event: "join", member: Member) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
     listeners.push(listener);
@@ -1333,6 +1333,32 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
   expect(frames.quiet).toBe(1_000);
   await clock.advance(1);
   expect(frames.busy).toBe(53 * 50 * 1_000);
+});
+
+test("the presence events of a quiet channel do not wait for all paused watchers of a busy channel", async () => {
+  const clock = new SimClock();
+  const memory = { used: Infinity, bytesMax: 2 ** 30 };
+  const feeds = new Feeds(clock, memory);
+  const listeners: ((event: "join", member: Member) => void)[] = [];
+  const watch = (listener: (typeof listeners)[number]) => {
+    listeners.push(listener);
+    return () => {};
+  };
+  const unsent: ((outcome: "delivered") => void)[] = [];
+  let sentBeforeQuiet = NaN;
+  for (let count = 0; count < 1_000; count++) {
+    feeds.add("busy", { watch }, unlimitedOutbox(clock, (_data, _bytes, done) => void unsent.push(done)));
+  }
+  feeds.add("quiet", { watch }, unlimitedOutbox(clock, () => void (sentBeforeQuiet = unsent.length)));
+  const member = { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 };
+  for (let count = 0; count < 200; count++) listeners[0]?.("join", member);
+  await clock.advance(1);
+  memory.used = 0;
+  for (const done of unsent.splice(0)) done("delivered");
+  listeners[1]?.("join", member);
+  await clock.advance(1);
+  expect(unsent.length).toBeGreaterThan(150_000);
+  expect(sentBeforeQuiet).toBeLessThan(20_000);
 });
 
 test("encodePublish() writes the format of the message, the length of the channel's name, the name, and the message", () => {
