@@ -638,7 +638,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients that keep joining and leaving many channels fill a node's memory with waiting events",
     file: "src/channel/feeds.ts",
-    guard: "this.#nodeOffset += bytes;",
+    guard: "if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) this.#limitNodeLag();",
     instead: "",
     testFile: "test/channel/bad_input.test.ts",
     testName:
