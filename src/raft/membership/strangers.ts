@@ -43,13 +43,20 @@ export function* meetings(
 }
 
 /**
- * Returns a positive number if `own` takes precedence over `other`. The cluster with more members wins. Ties
- * go to the cluster that has user data, and then to the lower id.
+ * Returns a positive number if `own` takes precedence over `other`. A cluster that is in use wins over one that
+ * is not. Otherwise, the cluster with more members wins. Ties go to the cluster that has user data, and then to
+ * the lower id.
  */
 function compareClusters(own: Identity, other: Identity): number {
+  if (isInUse(own) !== isInUse(other)) return isInUse(own) ? 1 : -1;
   if (own.members !== other.members) return own.members - other.members;
   if (own.hasData !== other.hasData) return own.hasData ? 1 : -1;
   return (own.clusterId ?? "") < (other.clusterId ?? "") ? 1 : -1;
+}
+
+/** A single node with data does not count, because it may have been started with the wrong options. */
+function isInUse({ members, hasData }: Identity): boolean {
+  return hasData && members > 1;
 }
 
 /** Whether the node would form a cluster by itself. */

@@ -190,6 +190,42 @@ describe("node lists that differ", () => {
     expect(fromUtf8(kept?.value ?? new Uint8Array())).toBe(refusing.nodeId);
     await sim.stop();
   });
+
+  /** Forms two clusters that cannot see each other, writes to the smaller one, and then lets them meet. */
+  async function meeting(sim: SimRaft, withData: string[], empty: string[]) {
+    sim.hub.partition([withData, empty]);
+    const smaller = await sim.listed(withData), larger = await sim.listed(empty);
+    await sim.settle((await sim.led(smaller)).map.set("k", "v"));
+    await sim.led(larger);
+    await sim.clock.advance(2_000);
+    sim.hub.heal();
+    await sim.clock.advance(20_000);
+    return { smaller, larger };
+  }
+
+  test("a cluster with data keeps running if it meets a larger, empty cluster, whose nodes join it after a restart", async () => {
+    const sim = new SimRaft(9);
+    const { smaller, larger } = await meeting(sim, ["a", "b", "c"], ["w", "x", "y", "z"]);
+    expect(await sim.settle((await sim.led(smaller)).map.set("k", "again"))).toBe(2);
+    for (const node of larger) {
+      expect(reasonAt(node)).toContain("this node has left its cluster");
+      await node.kill();
+    }
+    for (const node of larger) {
+      await node.start();
+      await sim.led();
+      expect((await sim.settle(node.map.get("k")))?.revision).toBe(2);
+    }
+    await sim.stop();
+  });
+
+  test("a single node with data cannot stop an empty cluster of several nodes", async () => {
+    const sim = new SimRaft(10);
+    const { smaller, larger } = await meeting(sim, ["a"], ["x", "y", "z"]);
+    expect(await sim.settle((await sim.led(larger)).map.set("k", "first"))).toBe(1);
+    expect(smaller.map(({ raft }) => raft.view().status)).toEqual(["off"]);
+    await sim.stop();
+  });
 });
 
 test("if a node proposes a cluster and crashes, the others form a cluster with the node that replaces it", async () => {
