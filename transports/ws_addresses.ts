@@ -2,6 +2,7 @@
  * The addresses that a node dials: configured ones, which it never forgets, and a limited number that it has
  * learnt from peers.
  */
+import { JOIN_MS_MAX } from "../src/lib/limits.ts";
 import type { ListedNode } from "../src/transport.ts";
 import type { NodeAddress } from "./node_list.ts";
 import { type Dialling, DialLoop } from "./ws_dial_loop.ts";
@@ -12,6 +13,8 @@ import type { Hello } from "./ws_hello.ts";
  * evicted first.
  */
 const LEARNT_ADDRESSES_MAX = 256;
+/** The pause before a new node repeats a lookup that the DNS has failed to answer. */
+const LOOKUP_PAUSE_MS = 250;
 
 export class AddressBook {
   /** The dial loop for each address, by origin (`ws://host:port`). */
@@ -44,6 +47,7 @@ export class AddressBook {
 
   stop(): void {
     for (const lookup of this.#lookups) lookup.abort();
+    this.#lookups.clear();
     for (const loop of this.#allLoops) loop.stop();
     this.#loops.clear();
   }
@@ -123,22 +127,35 @@ export class AddressBook {
   /**
    * If several nodes share the host name of `origin`, dials each of their IP addresses once. The name alone may lead
    * to this node, to another new node, or to one that has stopped. This node would then be ready before it has met
-   * the running nodes.
+   * the running nodes. `failingSince` is the time of the first failed lookup, if this call is a retry.
    */
-  async #probe(origin: string): Promise<void> {
+  async #probe(origin: string, failingSince?: number): Promise<void> {
+    const { addressesOf, context: { clock } } = this.#dialling;
     const url = new URL(this.#channelName, origin);
     // With TLS, the certificate is issued for the name, not its IP addresses.
     if (url.protocol !== "ws:") return;
     const lookup = new AbortController();
     this.#lookups.add(lookup);
-    const found = await this.#dialling.addressesOf(url.hostname, lookup.signal).catch(() => []);
-    this.#lookups.delete(lookup);
+    const found = await addressesOf(url.hostname, lookup.signal).catch((error) =>
+      isOutage(error) ? null : []
+    );
     if (lookup.signal.aborted) return;
+    if (found === null) {
+      const since = failingSince ?? clock.now();
+      const timer = clock.timer(LOOKUP_PAUSE_MS, () => {
+        this.#lookups.delete(lookup);
+        if (clock.now() < since + JOIN_MS_MAX) void this.#probe(origin, since);
+      });
+      return lookup.signal.addEventListener("abort", () => timer.cancel());
+    }
+    this.#lookups.delete(lookup);
     const probedHost = url.host;
     const isIpv6 = (address: string): boolean => address.startsWith("[");
     for (const address of found) {
-      // A single host often has one IPv4 and one IPv6 address, and one of them may not answer.
-      if (found.filter((each) => isIpv6(each) === isIpv6(address)).length < 2) continue;
+      // A single host often has one IPv4 and one IPv6 address, and one of them may not answer. It is enough to dial
+      // such a host by name, unless a DNS outage has made that attempt fail.
+      const isSingle = found.filter((each) => isIpv6(each) === isIpv6(address)).length < 2;
+      if (isSingle && failingSince === undefined) continue;
       url.hostname = address;
       const kind = { nodeId: undefined, learnt: false, shareable: false, probedHost };
       const probe = new DialLoop({ url: url.href, ...kind }, this.#dialling);
@@ -178,4 +195,9 @@ export class AddressBook {
     loop.stop();
     for (const [url, other] of this.#loops) if (other === loop) this.#loops.delete(url);
   }
+}
+
+/** Whether a lookup has failed because the DNS does not work, rather than because the name does not exist. */
+function isOutage({ code }: { readonly code?: unknown }): boolean {
+  return code === "EAI_AGAIN" || code === "timeout";
 }

@@ -15,7 +15,8 @@ import type { TlsFiles } from "../src/lib/tls_files.ts";
 import type { TransportContext } from "../src/transport.ts";
 import { isPrivateUrl } from "./node_list.ts";
 
-const DIAL_TIMEOUT_MS = 5_000;
+/** Includes the lookup. If the first name server is down, the system asks the second after 5 s (resolv.conf(5)). */
+const DIAL_TIMEOUT_MS = 7_000;
 /** The initial retry delay. The delay doubles with every failure. */
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5_000;

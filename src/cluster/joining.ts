@@ -2,10 +2,9 @@ import type { Channels } from "../channel/channels.ts";
 import type { Directory } from "../directory/directory.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import { JOIN_MS_MAX } from "../lib/limits.ts";
 import type { DeliverOptions } from "../router/contract.ts";
 
-/** The maximum time a new node spends discovering its peers and their connections. */
-const JOIN_MS_MAX = 5_000;
 const POLL_MS = 5;
 
 /**

@@ -15,5 +15,7 @@ export const PUBLIC_URL_BYTES_MAX = 2_048;
 export const CLOSE_REASON_BYTES_MAX = 123;
 /** The longest delay that the timers of every runtime support, in milliseconds. */
 export const TIMER_MS_MAX = 2_147_483_647;
+/** The maximum time that a new node spends discovering its peers and their connections, in ms. */
+export const JOIN_MS_MAX = 5_000;
 /** The default limit for one message from or to a client, in bytes: 16 MiB. */
 export const MESSAGE_BYTES_MAX_DEFAULT = 16_777_216;

@@ -96,11 +96,11 @@ describe("WsTransport", () => {
     await clock.runUntil(() => node.paths.has("b"), 8_000);
   });
 
-  test("a WsTransport aborts a connection attempt that gets no answer within 5 s", async () => {
+  test("a WsTransport aborts a connection attempt that gets no answer within 7 s", async () => {
     const cluster = new WsCluster();
     cluster.network.silence(origin("b"));
     await cluster.node("a", [{ url: origin("b") }]);
-    await cluster.clock.advance(4_999);
+    await cluster.clock.advance(6_999);
     expect(cluster.network.dials.get(origin("b"))).toBe(1);
     await cluster.clock.advance(1_000);
     expect(cluster.network.dials.get(origin("b"))).toBe(2);

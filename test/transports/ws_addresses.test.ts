@@ -1,5 +1,6 @@
 /** Tests which addresses WsTransport dials, and which nodes it finds there, in virtual time. */
 import { describe, expect, test } from "bun:test";
+import type { Dialer } from "../../src/lib/dial.ts";
 import type { WsTransport } from "../../transports/ws.ts";
 import { origin, WsCluster } from "./ws_cluster.ts";
 
@@ -132,6 +133,42 @@ describe("WsTransport", () => {
     cluster.share("all", [a.transport]);
     await cluster.clock.runUntil(() => !a.transport.isDiscovering, 500);
     expect(a.transport.listed()).toEqual([]);
+  });
+
+  test.each(["EAI_AGAIN", "timeout"])(
+    "a new node keeps discovering while the lookup of a host name fails with %s",
+    async (code) => {
+      const cluster = new WsCluster();
+      await cluster.node("old");
+      const end = cluster.clock.now() + 1_000;
+      const addressesOf = () =>
+        cluster.clock.now() < end ? Promise.reject({ code }) : Promise.resolve(["old"]);
+      const node = await cluster.node("new", [{ url: origin("all") }], { addressesOf });
+      await cluster.clock.runUntil(() => !node.transport.isDiscovering, 2_000);
+      expect(node.joined("old")).toBe(true);
+    },
+  );
+
+  test.each([["ENOTFOUND", 500], ["EAI_AGAIN", 6_000]] as const)(
+    "if every lookup of a host name fails with %s, discovery ends within %i ms",
+    async (code, limitMs) => {
+      const cluster = new WsCluster();
+      const addressesOf = () => Promise.reject({ code });
+      const node = await cluster.node("new", [{ url: origin("all") }], { addressesOf });
+      await cluster.clock.runUntil(() => !node.transport.isDiscovering, limitMs);
+    },
+  );
+
+  test("a node connects although each lookup takes 5 seconds, as when the first name server is down", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("b");
+    const lookupMs = 5_100;
+    const dialer: Dialer = (url, handlers, options) =>
+      options.timeoutMs < lookupMs
+        ? cluster.clock.timer(options.timeoutMs, () => handlers.failed("no answer"))
+        : cluster.clock.timer(lookupMs, () => void cluster.network.dialer(url, handlers, options));
+    const a = await cluster.node("a", [{ url: origin("b") }], { dialer });
+    await cluster.clock.runUntil(() => a.joined("b"), 30_000);
   });
 
   test("stopping a WsTransport cancels the timer that redials a load-balanced address", async () => {
