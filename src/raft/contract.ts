@@ -6,7 +6,10 @@ import type { Emitter } from "../lib/events.ts";
 export const RAFT_PORT = 5;
 
 export interface WaitOptions {
-  /** How long the call waits, in milliseconds. Default: the option `proposalTimeoutMs`. */
+  /**
+   * How long the call waits, in milliseconds. Default: the option `proposalTimeoutMs`, plus 5 seconds if the node
+   * has just started and is still looking for other nodes.
+   */
   readonly timeoutMs?: number | undefined;
   /**
    * Whether the call waits for a leader to be elected. Default true. If false and there is no leader, the

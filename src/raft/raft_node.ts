@@ -6,6 +6,7 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, whyNotRunning } from "../lib/errors.ts";
 import { Emitter } from "../lib/events.ts";
+import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
@@ -130,7 +131,9 @@ export class RaftNode implements LinkService, RaftPart {
     const calls: CallContext = {
       clock,
       random,
-      timeoutMs: proposalTimeoutMs,
+      // A node may not form a cluster before its discovery has ended.
+      timeoutMs: () =>
+        Math.min(proposalTimeoutMs + (context.isDiscovering?.() === true ? JOIN_MS_MAX : 0), TIMER_MS_MAX),
       holder: membership,
       obstacle: () => this.#obstacle(),
       schedule: () => this.#schedule(),

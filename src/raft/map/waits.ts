@@ -14,8 +14,8 @@ import type { MemberHolder } from "../member/member.ts";
 export interface CallContext {
   readonly clock: Clock;
   readonly random: Random;
-  /** The default timeout of a call, in ms. */
-  readonly timeoutMs: number;
+  /** Returns the default timeout of a call that begins now, in ms. */
+  timeoutMs(): number;
   readonly holder: MemberHolder;
   /** Returns the reason why no leader is available; undefined if one is. */
   obstacle(): string | undefined;
@@ -91,7 +91,7 @@ export class Waits {
    * `no-leader`.
    */
   begin<Value>(options: WaitOptions): Wait<Value> {
-    const { timeoutMs = this.#context.timeoutMs, waitForLeader = true, signal } = options;
+    const { timeoutMs = this.#context.timeoutMs(), waitForLeader = true, signal } = options;
     if (!(timeoutMs > 0 && timeoutMs <= TIMER_MS_MAX)) {
       throw this.error(
         "invalid-option",

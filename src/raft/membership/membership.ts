@@ -211,7 +211,10 @@ export class Membership implements MemberHolder {
       : judgeNewcomer(scene, this.#context.hasWitnessProcess);
     const isCounting = !("voters" in scene) && scene.own.expects.kind === "count";
     const mayOverlookCluster = verdict.kind === "form" && (isCounting || verdict.members.length === 1);
-    if (mayOverlookCluster && this.#context.isDiscovering?.() === true) return;
+    if (mayOverlookCluster && this.#context.isDiscovering?.() === true) {
+      this.#reason = "this node is still looking for running nodes";
+      return;
+    }
     if (verdict.kind === "wait" && verdict.reason !== this.#reason) {
       this.#reason = verdict.reason;
       this.#context.logger[verdict.refused ? "error" : "info"]("this node has no cluster", {

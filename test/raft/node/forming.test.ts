@@ -106,6 +106,19 @@ describe("forming a cluster", () => {
     await sim.stop();
   });
 
+  test("the time that a new node spends on discovery does not use up the default timeout of a write", async () => {
+    const sim = new SimRaft(4);
+    const end = sim.clock.now() + 5_000;
+    const options = { bootstrapExpect: 3, isDiscovering: () => sim.clock.now() < end };
+    const a = await sim.node("a", options);
+    for (const id of ["b", "c"]) await sim.node(id, options);
+    const written = a.map.set("k", "v");
+    await sim.clock.advance(3_000);
+    expect(reasonAt(a)).toBe("this node is still looking for running nodes");
+    expect(await sim.settle(written)).toBe(1);
+    await sim.stop();
+  });
+
   test("nodes with the option `bootstrapExpect` form a cluster as soon as that many nodes are connected", async () => {
     const sim = new SimRaft(4);
     await sim.node("a", { bootstrapExpect: 3 });
