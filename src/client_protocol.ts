@@ -29,6 +29,8 @@
  *   presence  12 | JSON { channel, event, member }       a member has joined or left the channel
  *   missed    13                                         the client may have missed publications or presence
  *                                                        events, although it stayed connected
+ *   skipped   14 | channel                               the node has dropped presence events of the channel,
+ *                                                        because the next member list replaces them
  *   credit    16 | stream u32 | bytes u48 | chunks u48   client → node: how much of the stream was read
  *   cancel    17 | stream u32 | reason                   client → node: the client does not want the rest
  *   finished  18 | stream u32                            client → node: the stream arrived whole
@@ -83,6 +85,7 @@ export const KIND = {
   removed: 11,
   presence: 12,
   missed: 13,
+  skipped: 14,
   credit: 16,
   cancel: 17,
   finished: 18,
@@ -258,7 +261,7 @@ export type ToClient =
   | { readonly kind: "renew" }
   | { readonly kind: "missed" }
   | PublicationHead & { readonly kind: "publication"; readonly data: string | Bytes }
-  | { readonly kind: "removed"; readonly channel: string }
+  | { readonly kind: "removed" | "skipped"; readonly channel: string }
   | {
     readonly kind: "presence";
     readonly channel: string;
@@ -501,6 +504,10 @@ export function encodeRemoved(channel: string): Bytes {
   return withText(headed(KIND.removed), channel);
 }
 
+export function encodeSkipped(channel: string): Bytes {
+  return withText(headed(KIND.skipped), channel);
+}
+
 export function encodePresence(channel: string, event: "join" | "leave", member: Member): Bytes {
   return withText(headed(KIND.presence), JSON.stringify({ channel, event, member }));
 }
@@ -527,6 +534,7 @@ export function decodeToClient(frame: Bytes): ToClient {
   if (kind === KIND.pong) return { kind: "pong" };
   if (kind === KIND.publication) return decodePublication(frame);
   if (kind === KIND.removed) return { kind: "removed", channel: textIn(frame, 1) };
+  if (kind === KIND.skipped) return { kind: "skipped", channel: textIn(frame, 1) };
   if (kind === KIND.presence) {
     const { channel, event, member } = jsonIn(frame, 1);
     return {

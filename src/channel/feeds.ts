@@ -1,4 +1,4 @@
-import { encodeMissed, encodePresence } from "../client_protocol.ts";
+import { encodeMissed, encodePresence, encodeSkipped } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
@@ -59,8 +59,6 @@ interface Watcher {
   readonly feed: Feed;
   readonly client: Client;
   position: Position;
-  /** The client's `missedFrames` when it last got the channel's member list, or began to watch. */
-  missedFrames: number;
 }
 
 /** The state that all watchers of one client share. */
@@ -70,10 +68,8 @@ interface Client {
   queuedBytes: number;
   /** The watchers that wait for room in the outbox, oldest first. Created on first use, to save memory. */
   paused?: Set<Watcher>;
-  /** Whether the client has skipped events, and has not been sent a `missed` frame yet. */
-  hasSkipped: boolean;
-  /** How many `missed` frames the client has been sent. */
-  missedFrames: number;
+  /** Whether the client has missed events, and has not been sent a `missed` frame yet. */
+  hasMissed: boolean;
 }
 
 type Memory = Pick<ClientMemory, "used" | "bytesMax">;
@@ -116,10 +112,9 @@ export class Feeds {
     };
     if (feed.watchers.has(outbox.sink)) return;
     this.#feeds.set(name, feed);
-    const client = this.#clients.get(outbox) ??
-      { outbox, queuedBytes: 0, hasSkipped: false, missedFrames: 0 };
+    const client = this.#clients.get(outbox) ?? { outbox, queuedBytes: 0, hasMissed: false };
     this.#clients.set(outbox, client);
-    const watcher = { feed, client, position: feed.end, missedFrames: client.missedFrames };
+    const watcher = { feed, client, position: feed.end };
     feed.watchers.set(outbox.sink, watcher);
     feed.upToDate.add(watcher);
   }
@@ -142,7 +137,7 @@ export class Feeds {
 
   /**
    * Must be called before a client gets the member list of channel `name`. Sends the channel's pending events now,
-   * and returns their number. If they do not fit into the outbox, drops them.
+   * and returns their number. If they do not fit into the outbox, sends a `skipped` frame instead.
    */
   flush(name: string, sink: ConnectionSink): number {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
@@ -150,12 +145,9 @@ export class Feeds {
     const { feed, client } = watcher;
     const roomBytes = this.#hasMemory ? client.outbox.options.outboxBytesMax - client.queuedBytes : 0;
     if (lagOf(watcher) > Math.max(roomBytes, OWN_BYTES)) {
-      // After a `missed` frame, the client starts afresh from this list. Another such frame would make it reload
-      // again and again.
-      if (watcher.missedFrames < client.missedFrames) watcher.position = feed.end;
-      else skip(watcher);
+      watcher.position = feed.end;
+      this.#sendTo(client, encodeSkipped(name));
     }
-    watcher.missedFrames = client.missedFrames;
     return this.#catchUp(watcher, () => true);
   }
 
@@ -236,9 +228,8 @@ export class Feeds {
   /** Sends a watcher its pending events while `maySend` returns true. Returns their number. */
   #catchUp(watcher: Watcher, maySend: () => boolean): number {
     const { client } = watcher;
-    if (client.hasSkipped) {
-      client.hasSkipped = false;
-      client.missedFrames++;
+    if (client.hasMissed) {
+      client.hasMissed = false;
       this.#sendTo(client, encodeMissed());
     }
     let frames = 0;
@@ -311,5 +302,5 @@ function lagOf({ feed, position }: Watcher): number {
 function skip(watcher: Watcher): void {
   const { client } = watcher;
   for (const each of [watcher, ...client.paused ?? []]) each.position = each.feed.end;
-  client.hasSkipped = true;
+  client.hasMissed = true;
 }

@@ -41,18 +41,26 @@ interface Change {
   next?: Change;
 }
 
+/** What the application has done with `members()` since the latest `subscribed` event. */
+interface Lists {
+  /** Whether a call has finished. The calls before that count as the application's answer to the event. */
+  hasFinished: boolean;
+  /** Whether another call was made after that. */
+  hasLaterCall: boolean;
+}
+
 interface Events {
   readonly message: { readonly data: string | Bytes; readonly info: MessageInfo };
   readonly join: Member;
   readonly leave: Member;
   readonly subscribed: { readonly recovered: boolean };
   readonly removed: FlotillaError;
-  /** Internal event: the client has a new connection. */
-  readonly connected: null;
+  /** Internal event: some `join` and `leave` events may never arrive, for example after a reconnect. */
+  readonly gap: null;
 }
 
 /** A frame from the node about one channel. */
-export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" }>;
+export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" | "skipped" }>;
 
 /**
  * Sends a request to the node. If `isOnce` is true, the request is not retried after a reconnect, and fails
@@ -99,6 +107,7 @@ export class Channel implements ClientChannel {
    * They share the list, because a `leave` listener may make thousands of calls when a node dies.
    */
   #lastChange: Pick<Change, "next"> = {};
+  #lists: Lists = { hasFinished: false, hasLaterCall: false };
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
@@ -143,12 +152,15 @@ export class Channel implements ClientChannel {
   async members(options?: RequestOptions): Promise<Member[]> {
     // The joins and leaves that happen while the request is in flight are applied to the returned list.
     let start = this.#lastChange;
-    // If the client reconnects before the reply, it requests the member list again. The new list already reflects
-    // the earlier joins and leaves, so they are skipped.
-    const stopSkipping = this.#events.on("connected", () => start = this.#lastChange);
-    const listed: Member[] = JSON.parse(
-      await this.#ask(TOPIC.members, this.name, options).finally(stopSkipping) as string,
-    );
+    // Events from before a gap are ignored. A lost event may have undone them, and the list would already show that.
+    const stopSkipping = this.#events.on("gap", () => start = this.#lastChange);
+    const lists = this.#lists;
+    lists.hasLaterCall ||= lists.hasFinished;
+    const reply = await this.#ask(TOPIC.members, this.name, options).finally(() => {
+      stopSkipping();
+      lists.hasFinished = true;
+    });
+    const listed: Member[] = JSON.parse(reply as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
     // Otherwise, the application could get a `join` event, and then an older list without that member.
     await sleep(this.#settings.clock, 0);
@@ -174,7 +186,7 @@ export class Channel implements ClientChannel {
 
   /** Must be called for each new connection. */
   connected(): void {
-    this.#events.emit("connected", null);
+    this.#events.emit("gap", null);
     void this.#enter();
   }
 
@@ -200,7 +212,7 @@ export class Channel implements ClientChannel {
       wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);
       if (!isNew) return;
       this.#isSubscribing = false;
-      this.#events.emit("subscribed", { recovered: false });
+      this.#subscribed();
     } catch (thrown) {
       const error = thrown as FlotillaError;
       this.#lastFailed = Math.max(this.#lastFailed, number);
@@ -223,7 +235,12 @@ export class Channel implements ClientChannel {
 
   /** Must be called when the client may have missed publications although it stayed connected. */
   missed(): void {
-    if (this.#wanted === undefined || this.#isSubscribing) return;
+    this.#events.emit("gap", null);
+    if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed();
+  }
+
+  #subscribed(): void {
+    this.#lists = { hasFinished: false, hasLaterCall: false };
     this.#events.emit("subscribed", { recovered: false });
   }
 
@@ -249,6 +266,11 @@ export class Channel implements ClientChannel {
       };
       this.#lastChange = this.#lastChange.next = change;
       this.#events.emit(frame.event, frame.member);
+    } else if (frame.kind === "skipped") {
+      // After `subscribed`, the application starts afresh from the next list. Another `subscribed` would make it
+      // reload again and again.
+      if (this.#lists.hasLaterCall) this.missed();
+      else this.#events.emit("gap", null);
     } else {
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();

@@ -259,6 +259,7 @@ export class ServerConnection implements StreamFeedback {
       case "publication":
       case "removed":
       case "presence":
+      case "skipped":
         return this.#events?.channel(frame);
       case "missed":
         return this.#events?.missed();

@@ -1192,27 +1192,15 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect(it.alice.closedWith?.code).toBe(4008);
   });
 
-  test("if megabytes of events wait for a client that asks for members, it gets one `missed` frame instead", async () => {
+  test("if megabytes of events wait for a client that asks for members, it gets a `skipped` frame instead", async () => {
     const rooms = ["a", "b", "c"];
     await using it = await watching(rooms);
     for (const room of rooms) for (let visits = 0; visits < 1_000; visits++) await it.visit(room);
     for (const room of rooms) await it.cluster.serving.channels.membersJson(room, it.alice, () => {});
     await it.clock.advance(1_500);
     expect(it.cluster.stats().queuedBytes).toBe(0);
-    expect(it.frames().findIndex(({ kind }) => kind === "missed")).toBe(it.frames().length - 1);
-  });
-
-  test("a client that loads its member lists after a `missed` frame gets no second one", async () => {
-    await using it = await watching(["room"]);
-    const missed = (): number => it.frames().filter(({ kind }) => kind === "missed").length;
-    const counts: number[] = [];
-    for (let round = 0; round < 3; round++) {
-      for (let visits = 0; visits < 1_000; visits++) await it.visit("room");
-      await it.cluster.serving.channels.membersJson("room", it.alice, () => {});
-      await it.clock.advance(2_000);
-      counts.push(missed());
-    }
-    expect(counts).toEqual([1, 1, 2]);
+    expect(it.frames().filter(({ kind }) => kind !== "presence"))
+      .toEqual(rooms.map((channel) => ({ kind: "skipped", channel })));
   });
 
   test("a presence event does not close a watcher whose outbox is full", async () => {

@@ -7,6 +7,7 @@ import {
   encodePresence,
   encodePublicationHead,
   encodeReply,
+  encodeSkipped,
   type Member,
   type RequestFrame,
   TOPIC,
@@ -305,6 +306,30 @@ test("a `missed` frame causes no `subscribed` event while the subscription is st
   client.close();
 });
 
+test("a `skipped` frame causes a `subscribed` event, unless the lists that it precedes answer such an event", async () => {
+  const clock = new SimClock();
+  const node = new FakeNode();
+  await using client = await node.connect({ clock });
+  await clock.advance(1);
+  const socket = node.sockets[0] as FakeSocket;
+  const room = client.channel("room");
+  let count = 0;
+  room.on("subscribed", () => void count++);
+  await Promise.all([room.subscribe(), accept(() => socket)]);
+  /** Loads two lists at once. The node drops events before each. */
+  const countAfterLists = async (): Promise<number> => {
+    const lists = [room.members(), room.members()];
+    for (const { number } of socket.frames.slice(-2) as RequestFrame[]) {
+      socket.say(encodeSkipped("room"));
+      socket.say(encodeReply(number, "[]"));
+      await clock.advance(1);
+    }
+    await Promise.all(lists);
+    return count;
+  };
+  expect([await countAfterLists(), await countAfterLists(), await countAfterLists()]).toEqual([1, 2, 2]);
+});
+
 test("after a reconnect, a `missed` frame causes no `subscribed` event until the client has resubscribed", async () => {
   const clock = new SimClock();
   const node = new FakeNode();
@@ -420,6 +445,21 @@ test("members() ignores presence events from before a reconnect", async () => {
   expect(await members).toEqual([ann]);
   client.close();
 });
+
+test.each(["missed", "skipped"])(
+  "members() ignores presence events from before a `%s` frame",
+  async (kind) => {
+    const { client, socket } = await connected();
+    const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+    const members = client.channel("room").members();
+    socket.say(encodePresence("room", "join", ann));
+    // The node has dropped Ann's `leave`.
+    socket.say(kind === "missed" ? encodeMissed() : encodeSkipped("room"));
+    socket.say(encodeReply(1, "[]"));
+    expect(await members).toEqual([]);
+    client.close();
+  },
+);
 
 test("a list from members() omits somebody who left just before a reconnect", async () => {
   const clock = new SimClock();
