@@ -165,7 +165,9 @@ export class Feeds {
     feed.end.event = { frame, next };
     feed.end = next;
     this.#nodeOffset += bytes;
-    if (next.offset % LAG_BYTES_MAX < bytes) skipAhead(feed, LAG_BYTES_MAX);
+    if (next.offset % LAG_BYTES_MAX < bytes) {
+      for (const watcher of feed.watchers.values()) if (lagOf(watcher) > LAG_BYTES_MAX) skip(watcher);
+    }
     if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) this.#limitNodeLag();
     if (feed.upToDate.size === 0) return;
     for (const watcher of feed.upToDate) feed.behind.add(watcher);
@@ -266,15 +268,21 @@ export class Feeds {
     return this.#memory.used < this.#memory.bytesMax * SHARE;
   }
 
-  /** Shortens the longest backlogs until those of all channels fit into `#nodeLagBytesMax`. */
+  /** Drops the events of the clients that are furthest behind, until the rest fits into `#nodeLagBytesMax`. */
   #limitNodeLag(): void {
     const feeds = [...this.#feeds.values()];
-    const backlogs = feeds.map(backlogOf);
-    const totalAt = (bytesMax: number): number =>
-      backlogs.reduce((sum, each) => sum + Math.min(each, bytesMax), 0);
-    let lagBytesMax = 2 * LAG_BYTES_MAX;
-    while (totalAt(lagBytesMax) > this.#nodeLagBytesMax) lagBytesMax /= 2;
-    for (const feed of feeds) skipAhead(feed, lagBytesMax);
+    const fits = (): boolean =>
+      feeds.reduce((sum, feed) => sum + backlogOf(feed), 0) <= this.#nodeLagBytesMax;
+    if (fits()) return;
+    const watchers = feeds.flatMap((feed) => [...feed.watchers.values()].filter((each) => lagOf(each) > 0));
+    // Adds up each client's channels. Otherwise, a client with many small backlogs would never be the one to pay.
+    const lags = new Map<Client, number>();
+    for (const each of watchers) lags.set(each.client, (lags.get(each.client) ?? 0) + lagOf(each));
+    for (let lagBytesMax = 2 * LAG_BYTES_MAX; !fits(); lagBytesMax /= 2) {
+      for (const each of watchers) {
+        if (lagOf(each) > 0 && (lags.get(each.client) ?? 0) > lagBytesMax) skip(each);
+      }
+    }
   }
 }
 
@@ -283,11 +291,6 @@ function backlogOf({ watchers }: Feed): number {
   let bytes = 0;
   for (const watcher of watchers.values()) bytes = Math.max(bytes, lagOf(watcher));
   return bytes;
-}
-
-/** Drops the pending events of each watcher that is more than `lagBytesMax` behind. */
-function skipAhead({ watchers }: Feed, lagBytesMax: number): void {
-  for (const watcher of watchers.values()) if (lagOf(watcher) > lagBytesMax) skip(watcher);
 }
 
 /** Returns the size of a watcher's pending events, in bytes. */

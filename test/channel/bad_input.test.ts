@@ -1227,6 +1227,22 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
   });
 
+  test("a slow watcher keeps its waiting events while another client has small backlogs in many channels", async () => {
+    await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
+    const bob = it.node.connectSdk("bob", 0);
+    const rooms = Array.from({ length: 900 }, (_, index) => `${index}`);
+    for (const room of rooms) {
+      await it.cluster.serving.channels.subscribe("bob", bob, room, { presence: true });
+    }
+    it.alice.bytesPerMs = 0;
+    for (let visits = 0; visits < 200; visits++) await it.visit("room");
+    for (let visits = 0; visits < 8; visits++) for (const room of rooms) await it.visit(room);
+    it.alice.bytesPerMs = bob.bytesPerMs = Infinity;
+    await it.clock.advance(10);
+    expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
+    expect(bob.received.some((frame) => decodeToClient(frame as Bytes).kind === "missed")).toBe(true);
+  });
+
   test("a watcher that has stopped reading gets a `missed` frame instead of megabytes of events", async () => {
     await using it = await watching(["room"]);
     it.alice.bytesPerMs = 0;
