@@ -155,6 +155,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
       addressesOf: options.addressesOf ??
         (options.dialer === undefined ? addressesOf : () => Promise.resolve([])),
       isReached: (nodeId) => nodeId === context.nodeId || this.#table.proven(nodeId) !== undefined,
+      isAlone: () => this.#table.provenPaths().length === 0,
       subprotocol: () => this.#subprotocols?.[0] ?? "",
       opened: (socket, loop, holdsSmallWrites) =>
         this.#open(socket, remoteEnd(loop.url), loop, holdsSmallWrites),

@@ -5,7 +5,7 @@
 import { JOIN_MS_MAX } from "../src/lib/limits.ts";
 import type { ListedNode } from "../src/transport.ts";
 import type { NodeAddress } from "./node_list.ts";
-import { type Dialling, DialLoop } from "./ws_dial_loop.ts";
+import { type Dialling, DialLoop, sharedAddresses } from "./ws_dial_loop.ts";
 import type { Hello } from "./ws_hello.ts";
 
 /**
@@ -150,12 +150,8 @@ export class AddressBook {
     }
     this.#lookups.delete(lookup);
     const probedHost = url.host;
-    const isIpv6 = (address: string): boolean => address.startsWith("[");
-    for (const address of found) {
-      // A single host often has one IPv4 and one IPv6 address, and one of them may not answer. It is enough to dial
-      // such a host by name, unless a DNS outage has made that attempt fail.
-      const isSingle = found.filter((each) => isIpv6(each) === isIpv6(address)).length < 2;
-      if (isSingle && failingSince === undefined) continue;
+    // It is enough to dial a single host by name, unless a DNS outage has made that attempt fail.
+    for (const address of failingSince === undefined ? sharedAddresses(found) : found) {
       url.hostname = address;
       const kind = { nodeId: undefined, learnt: false, shareable: false, probedHost };
       const probe = new DialLoop({ url: url.href, ...kind }, this.#dialling);

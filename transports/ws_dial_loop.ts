@@ -25,6 +25,7 @@ const BACKOFF_MS_MAX = 5_000;
  * start.
  */
 const WARNING_AFTER_MS = 2_000;
+const UNREACHABLE = "cannot reach a node's address; retrying";
 /**
  * The retry delay for an address that was learnt from a peer, as a fraction of the time since the first
  * failure. The delay keeps growing, up to `LEARNT_PAUSE_MS_MAX`, because the node may be gone for good. For
@@ -42,6 +43,15 @@ const SEARCH_MS_MAX = 300_000;
 /** Returns all IP addresses of a host name, formatted for use in URLs. */
 export type AddressesOf = (host: string, signal: AbortSignal) => Promise<readonly string[]>;
 
+/**
+ * Returns the addresses of a host name that may belong to different nodes. A single host often has one IPv4 and one
+ * IPv6 address, and one of them may not answer.
+ */
+export function sharedAddresses(addresses: readonly string[]): string[] {
+  const families = Map.groupBy(addresses, (address) => address.startsWith("["));
+  return [...families.values()].filter((family) => family.length > 1).flat();
+}
+
 /** The dependencies and callbacks shared by a transport's dial loops. */
 export interface Dialling {
   readonly context: TransportContext;
@@ -52,6 +62,8 @@ export interface Dialling {
   subprotocol(): string;
   /** Whether `nodeId` is connected and verified, or is this node itself. */
   isReached(nodeId: string): boolean;
+  /** Whether no other node is connected and verified. */
+  isAlone(): boolean;
   /** Takes over a socket that `loop` has opened. */
   opened(socket: Socket, loop: DialLoop, holdsSmallWrites: boolean): SocketEvents;
 }
@@ -93,6 +105,8 @@ export class DialLoop {
   readonly #backoff: Backoff;
   readonly #searchBackoff: Backoff;
   #failureLogged = false;
+  /** Whether the loop has warned that a shared host name leads to no other node. */
+  #isolationLogged = false;
   #isTried = false;
 
   constructor({ url, nodeId, shareable, learnt, probedHost }: DialledAddress, dialling: Dialling) {
@@ -226,11 +240,14 @@ export class DialLoop {
     if (lookup.signal.aborted) return;
     const { host } = url;
     url.hostname = found[Math.floor(random.float() * found.length)] ?? url.hostname;
-    this.#dialNow(url.href, host);
+    this.#dialNow(url.href, host, sharedAddresses(found).includes(url.hostname));
   }
 
-  /** `host` is the `Host` header, if it differs from the host of `url`. */
-  #dialNow(url: string, host: string | undefined): void {
+  /**
+   * `host` is the `Host` header, if it differs from the host of `url`. `isShared` is true if `url` has one of the
+   * addresses of a shared host name.
+   */
+  #dialNow(url: string, host: string | undefined, isShared = false): void {
     const { dialer, context: { clock, logger }, subprotocol, tls } = this.#dialling;
     const headers: Record<string, string> = host === undefined ? {} : { host };
     const options = {
@@ -248,7 +265,14 @@ export class DialLoop {
         this.#state = "open";
         return this.#dialling.opened(socket, this, holdsSmallWrites);
       },
-      failed: (reason) => this.#failed(reason),
+      failed: (reason) => {
+        // `#failed()` does not warn if the name has already led to a node, and that node may be this one.
+        if (isShared && !this.#isolationLogged && this.#dialling.isAlone()) {
+          this.#isolationLogged = true;
+          logger.warn(UNREACHABLE, { url, reason });
+        }
+        this.#failed(reason);
+      },
     }, options);
   }
 
@@ -259,7 +283,7 @@ export class DialLoop {
     const { clock, logger, random } = this.#dialling.context;
     if (this.#failures++ === 0) this.#failingSince = clock.now();
     if (clock.now() - this.#failingSince >= WARNING_AFTER_MS && !this.#failureLogged) {
-      logger.warn("cannot reach a node's address; retrying", { url: this.url, reason });
+      logger.warn(UNREACHABLE, { url: this.url, reason });
       this.#failureLogged = true;
     }
     this.#dialIn(Math.max(this.#backoff.next(), jittered(random, this.#learntPauseMs)));

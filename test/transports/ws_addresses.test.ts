@@ -171,6 +171,21 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(() => a.joined("b"), 30_000);
   });
 
+  test.each([[["a", "walled"], 1], [["a", "walled", "b"], 0], [["a", "[::1]"], 0]] as const)(
+    "if a shared host name has the addresses %j, a node warns %i times that it can reach only itself",
+    async (addresses, count) => {
+      const cluster = new WsCluster();
+      await cluster.node("b");
+      const addressesOf = () => Promise.resolve(addresses);
+      const a = await cluster.node("a", [{ url: origin("all") }], { addressesOf });
+      cluster.share("all", [a.transport]);
+      await cluster.clock.advance(600_000);
+      expect(cluster.warnings).toEqual(
+        new Array(count).fill("a: cannot reach a node's address; retrying (ws://walled:1/cluster)"),
+      );
+    },
+  );
+
   test("stopping a WsTransport cancels the timer that redials a load-balanced address", async () => {
     const cluster = new WsCluster();
     const a = await cluster.node("a", [{ url: origin("all") }]);
