@@ -143,8 +143,8 @@ export class Feeds {
     const watcher = this.#feeds.get(name)?.watchers.get(sink);
     if (watcher === undefined) return 0;
     const { feed, client } = watcher;
-    const roomBytes = this.#hasMemory ? client.outbox.options.outboxBytesMax - client.queuedBytes : 0;
-    if (lagOf(watcher) > Math.max(roomBytes, OWN_BYTES)) {
+    const bytesMax = Math.max(this.#hasMemory ? client.outbox.options.outboxBytesMax : 0, OWN_BYTES);
+    if (lagOf(watcher) > Math.max(bytesMax - client.queuedBytes, 0)) {
       watcher.position = feed.end;
       this.#sendTo(client, encodeSkipped(name));
     }

@@ -1203,6 +1203,17 @@ describe("a client that reads more slowly than members join and leave", () => {
       .toEqual(rooms.map((channel) => ({ kind: "skipped", channel })));
   });
 
+  test("a client cannot fill its outbox with events by asking for the members of many channels", async () => {
+    const rooms = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+    await using it = await watching(rooms);
+    it.alice.bytesPerMs = 0;
+    for (const room of rooms) await it.visit(room);
+    const { channels } = it.cluster.serving;
+    const lists = Promise.all(rooms.map((room) => channels.membersJson(room, it.alice, () => {})));
+    await Promise.all([lists, it.clock.advance(900)]);
+    expect(it.cluster.stats().queuedBytes).toBeLessThan(1_500_000);
+  });
+
   test("a presence event does not close a watcher whose outbox is full", async () => {
     await using it = await watching(["room"]);
     it.alice.bytesPerMs = 0;
