@@ -132,8 +132,6 @@ export class AddressBook {
   async #probe(origin: string, failingSince?: number): Promise<void> {
     const { addressesOf, context: { clock } } = this.#dialling;
     const url = new URL(this.#channelName, origin);
-    // With TLS, the certificate is issued for the name, not its IP addresses.
-    if (url.protocol !== "ws:") return;
     const lookup = new AbortController();
     this.#lookups.add(lookup);
     const found = await addressesOf(url.hostname, lookup.signal).catch((error) =>

@@ -233,10 +233,7 @@ export class DialLoop {
     this.#state = "dialling";
     this.#dial = { cancel: () => lookup.abort() };
     const url = new URL(this.url);
-    // With TLS, dial the host name itself: the certificate is issued for the name, not its IP addresses.
-    const found = url.protocol === "ws:"
-      ? await addressesOf(url.hostname, lookup.signal).catch(() => [])
-      : [];
+    const found = await addressesOf(url.hostname, lookup.signal).catch((): string[] => []);
     if (lookup.signal.aborted) return;
     const { host } = url;
     url.hostname = found[Math.floor(random.float() * found.length)] ?? url.hostname;

@@ -69,7 +69,11 @@ interface RuntimeGlobals {
 /** The constructor of Deno's and Bun's own WebSocket, which accepts more options than the standard one. */
 type ExtendedWebSocket = new (
   url: string,
-  options: { headers: Readonly<Record<string, string>>; protocols: string[]; tls?: Partial<Certificate> },
+  options: {
+    headers: Readonly<Record<string, string>>;
+    protocols: string[];
+    tls?: Partial<Certificate> & { serverName?: string };
+  },
 ) => StandardWebSocket;
 
 /** The ws package reads this environment variable when it is loaded. On Deno, that needs a permission. */
@@ -98,18 +102,33 @@ export async function openClientWebSocket(
 ): Promise<void> {
   const { headers, zeroMask = false, tls = {} } = options;
   const protocols = [...options.protocols];
+  const { protocol, hostname, port } = new URL(url);
+  // The caller may have replaced the host name in `url` with one of its IP addresses.
+  const named = new URL(url);
+  if (protocol === "wss:") named.host = headers["host"] ?? named.host;
   const ws = await (loading ??= loadWs());
   if (ws !== undefined) {
     const masking = zeroMask ? { generateMask: (mask: Uint8Array) => void mask.fill(0) } : {};
-    const { protocol, hostname, port } = new URL(url);
     const prepared = protocol === "wss:"
-      ? await (await import("./tls_node.ts")).prepareTls(hostname, Number(port || 443), options.signal)
+      ? await (await import("./tls_node.ts")).prepareTls(
+        hostname,
+        Number(port || 443),
+        options.signal,
+        named.hostname,
+      )
       : {};
     const settings = { headers, perMessageDeflate: false, ...masking, ...tls, ...prepared };
     return take({ webSocket: new ws.WebSocket(url, protocols, settings), holdsSmallWrites: false });
   }
+  // Of the runtimes' own clients, only Bun's can check the certificate of an IP address against a name.
+  const target = bun === undefined && named.hostname !== hostname ? named.href : url;
+  const serverName = named.hostname === hostname ? {} : { serverName: named.hostname.replace(/\.$/, "") };
   const webSocket = isServerRuntime()
-    ? new (WebSocket as unknown as ExtendedWebSocket)(url, { headers: { ...headers }, protocols, tls })
-    : new WebSocket(url, protocols);
+    ? new (WebSocket as unknown as ExtendedWebSocket)(target, {
+      headers: { ...headers },
+      protocols,
+      tls: { ...tls, ...serverName },
+    })
+    : new WebSocket(target, protocols);
   take({ webSocket, holdsSmallWrites: deno !== undefined });
 }

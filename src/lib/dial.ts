@@ -30,6 +30,7 @@ export interface DialOptions {
   readonly logger?: Logger;
   /** How long opening the socket may take, including DNS and TLS, in milliseconds. */
   readonly timeoutMs: number;
+  /** With TLS, a `host` header also determines the name that the server's certificate must have. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly protocols?: readonly string[];
   /**

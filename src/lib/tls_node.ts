@@ -48,15 +48,16 @@ export function readCertificate({ certFile, keyFile, caFile }: TlsFiles): Certif
 /**
  * Returns the options that `tls.connect()` needs in addition to the host and the port. On Deno, this already
  * opens the TCP connection, and rejects if that fails. `signal` closes that connection, even after it has
- * opened.
+ * opened. `name` is the name that the server's certificate must have.
  */
 export async function prepareTls(
   hostname: string,
   port: number,
   signal: AbortSignal,
+  name: string = hostname,
 ): Promise<{ readonly servername?: string; readonly socket?: Socket }> {
   const host = withoutBrackets(hostname);
-  const servername = serverNameOf(host);
+  const servername = serverNameOf(withoutBrackets(name));
   return {
     // Node sends no server name by default, but proxies route by it.
     ...servername === undefined ? {} : { servername },

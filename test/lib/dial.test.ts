@@ -3,11 +3,13 @@ import { createHash } from "node:crypto";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { systemClock } from "../../src/lib/clock.ts";
-import { dial } from "../../src/lib/dial.ts";
+import { dial, type DialOptions } from "../../src/lib/dial.ts";
 import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
 import type { Listener, ServerEnv } from "../../src/server/contract.ts";
 import { listen } from "../../src/server/listen.ts";
+import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { freePort } from "../support/free_port.ts";
+import { emptyFolder } from "../support/getting.ts";
 import { until } from "../support/until.ts";
 
 const clock = systemClock;
@@ -61,12 +63,12 @@ async function opened(events: Partial<SocketEvents> = {}) {
 }
 
 /** Dials `url` and returns "opened" or "failed: <reason>". */
-async function outcome(url: string, timeoutMs: number): Promise<string> {
+async function outcome(url: string, timeoutMs: number, options: Partial<DialOptions> = {}): Promise<string> {
   let result = "";
   dial(url, {
     opened: () => (result = "opened", { message() {}, drain() {}, close() {} }),
     failed: (reason) => result = `failed: ${reason}`,
-  }, { clock, timeoutMs });
+  }, { clock, timeoutMs, ...options });
   expect(result).toBe("");
   await until("an outcome", () => result !== "");
   return result;
@@ -185,6 +187,38 @@ describe("dial", () => {
     await until("the server to see the close", () => own() !== undefined);
     expect(own()).toMatch(/^\/throws (1011|4000) a handler failed$/);
   });
+
+  test.each([
+    ["127.0.0.2", "localhost", "opened"],
+    ["127.0.0.2", "other.test", "failed"],
+    ["127.0.0.1", "other.test", "failed"],
+  ])(
+    "dial() to %s checks the certificate against the name %s in the `host` header: %s",
+    async (hostname, name, result) => {
+      await using folder = emptyFolder();
+      const files = {
+        certFile: folder.write("cert.pem", CERTIFICATE),
+        keyFile: folder.write("key.pem", PRIVATE_KEY),
+      };
+      const server = await listen({
+        hostname,
+        port: 0,
+        tls: files,
+        fetch: (_request, { flotilla }) =>
+          flotilla.upgrade((socket) => (socket.close(1000, ""), { message() {}, close() {} }), {
+            messageBytesMax: 1_024,
+          }),
+      });
+      const options = {
+        headers: { host: `${name}:${server.port}` },
+        tls: { ...files, caFile: folder.write("ca.pem", AUTHORITY) },
+      };
+      const ended = await outcome(`wss://${hostname}:${server.port}`, 4_000, options).finally(() =>
+        server.close()
+      );
+      expect(ended.split(":")[0]).toBe(result);
+    },
+  );
 
   test("dial() fails for a port where no server listens and for an invalid URL", async () => {
     expect(await outcome(`ws://127.0.0.1:${await freePort()}`, 4_000)).toMatch(/^failed: /);

@@ -105,6 +105,17 @@ describe("WsTransport", () => {
     expect(node.joined("old", "other")).toBe(true);
   });
 
+  test("with TLS, a new node also meets the running nodes although their shared host name leads it to itself", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("old");
+    const dialer: Dialer = (url, ...rest) => cluster.network.dialer(url.replace("wss:", "ws:"), ...rest);
+    const addressesOf = () => Promise.resolve(["new", "old"]);
+    const node = await cluster.node("new", [{ url: "wss://all:1" }], { addressesOf, dialer });
+    cluster.share("all", [node.transport]);
+    await cluster.clock.runUntil(() => !node.transport.isDiscovering, 500);
+    expect(node.joined("old")).toBe(true);
+  });
+
   test("a new node meets the running nodes at once, even if the first address of their host name hangs", async () => {
     const cluster = new WsCluster();
     await cluster.node("old");
@@ -171,12 +182,12 @@ describe("WsTransport", () => {
     await cluster.clock.runUntil(() => a.joined("b"), 30_000);
   });
 
-  test.each([[["a", "walled"], 1], [["a", "walled", "b"], 0], [["a", "[::1]"], 0]] as const)(
-    "if a shared host name has the addresses %j, a node warns %i times that it can reach only itself",
+  test.each([["a walled", 1], ["a walled b", 0], ["a [::1]", 0]] as const)(
+    "if a shared host name has the addresses %s, a node warns %i times that it can reach only itself",
     async (addresses, count) => {
       const cluster = new WsCluster();
       await cluster.node("b");
-      const addressesOf = () => Promise.resolve(addresses);
+      const addressesOf = () => Promise.resolve(addresses.split(" "));
       const a = await cluster.node("a", [{ url: origin("all") }], { addressesOf });
       cluster.share("all", [a.transport]);
       await cluster.clock.advance(600_000);
