@@ -179,6 +179,8 @@ export class Membership implements MemberHolder {
         this.#context.peers.identified(session, frame.identity);
         break;
       case "propose":
+        // The coordinator repeats its plan, so this node can agree after it has ruled out a running cluster.
+        if (frame.plan.from === null && this.#context.isDiscovering?.() === true) break;
         if (this.#suspended === undefined) this.#founder.asked(nodeId, frame.plan);
         break;
       case "agree":

@@ -106,6 +106,18 @@ describe("forming a cluster", () => {
     await sim.stop();
   });
 
+  test("a node that is still discovering others does not agree to form a cluster", async () => {
+    const sim = new SimRaft(4);
+    let isDiscovering = true;
+    await sim.node("a", { bootstrapExpect: 2 });
+    await sim.node("b", { bootstrapExpect: 2, isDiscovering: () => isDiscovering });
+    await sim.clock.advance(3_000);
+    for (const { raft } of sim.nodes) expect(raft.view().status).toBe("off");
+    isDiscovering = false;
+    await sim.led(sim.nodes, 1_000);
+    await sim.stop();
+  });
+
   test("the time that a new node spends on discovery does not use up the default timeout of a write", async () => {
     const sim = new SimRaft(4);
     const end = sim.clock.now() + 5_000;
