@@ -261,7 +261,9 @@ export class Feeds {
 
   #hasRoom({ outbox, queuedBytes }: Client): boolean {
     if (queuedBytes < OWN_BYTES) return true;
-    return this.#hasMemory && outbox.queuedBytes < outbox.options.outboxBytesMax * SHARE;
+    // Beyond `sinkBytesMax`, messages would wait behind the events in the outbox, where they can expire.
+    const { outboxBytesMax, sinkBytesMax } = outbox.options;
+    return this.#hasMemory && outbox.queuedBytes < Math.min(outboxBytesMax * SHARE, sinkBytesMax);
   }
 
   get #hasMemory(): boolean {

@@ -1179,6 +1179,14 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect(it.alice.closedWith).toBeUndefined();
   });
 
+  test("presence events do not make a slow watcher's messages expire, even if its outbox is large", async () => {
+    await using it = await watching(["room"], { outboxBytesMax: 16_777_216 });
+    for (let visits = 0; visits < 1_800; visits++) await it.visit("room");
+    const outcomes = it.cluster.deliver(["alice"], "hi");
+    await it.clock.advance(6_000);
+    expect((await outcomes).get("alice")).toBe("delivered");
+  });
+
   test("presence events do not prolong the burst of a client that has stopped reading", async () => {
     await using it = await watching(["room"]);
     it.alice.bytesPerMs = 0;
@@ -1268,7 +1276,7 @@ describe("a client that reads more slowly than members join and leave", () => {
 
 /** Returns the parts of an outbox that `Feeds` uses. The outbox never runs out of room. */
 function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
-  const options = { outboxBytesMax: Infinity };
+  const options = { outboxBytesMax: Infinity, sinkBytesMax: Infinity };
   return { sink: new FakeSink(clock), options, queuedBytes: 0, send } as unknown as Outbox;
 }
 
