@@ -172,6 +172,7 @@ export function servable(
       // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
       // listens for peers. Any other `nodePort` is advertised unchanged, because it may be a proxy's port.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
+      serving.acceptor?.listening?.();
       if (options.publicUrl === null) return;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
     },

@@ -184,4 +184,6 @@ export interface SocketAcceptor {
   admits(subprotocol: string | undefined): boolean;
   /** Takes over a socket that has just opened. Closes it if the transport is not running. */
   accept(socket: Socket, remote: RemoteEnd): SocketEvents;
+  /** Called when the server has started to listen, because this node's address may have been unknown until then. */
+  listening?(): void;
 }

@@ -206,6 +206,10 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     return { message() {}, drain() {}, close() {} };
   }
 
+  listening(): void {
+    this.#tellLater();
+  }
+
   send(nodeId: string, packet: Bytes, path?: Path): void {
     checkPacketSize(packet, this.packetBytesMax, nodeId);
     const used = path instanceof WsPath ? path : this.#table.pathTo(nodeId);
@@ -248,7 +252,6 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.#found(path, nodeId);
     this.#book.reached(nodeId);
     this.#learn(path);
-    this.#tellLater();
     // `prove()` must be the last step: it handles any hello that was held back, and doing so may close the
     // path.
     path.prove();
@@ -365,10 +368,11 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   }
 
   /**
-   * Records the addresses in a verified peer's hello. Logs a warning if the peer advertises an address at
+   * Records the addresses in a verified peer's hello, and passes the peer's own on to the other peers. Logs a warning if the peer advertises an address at
    * which other nodes cannot reach it.
    */
   #learn(path: WsPath): void {
+    this.#tellLater();
     const { hello } = path;
     if (hello === undefined) return;
     const ownUrl = this.#ownUrl();
@@ -395,9 +399,10 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     return encodeHello(url === undefined ? hello : { ...hello, url });
   }
 
-  /** Sends this node's hello to a verified peer, unless the peer already has the latest version. */
-  #tell(path: WsPath): void {
-    const peers = this.#table.provenPaths().flatMap(({ nodeId, hello }) => {
+  /** Sends this node's hello to each verified peer that does not have the latest version. */
+  #tell(): void {
+    const paths = this.#table.provenPaths();
+    const peers = paths.flatMap(({ nodeId, hello }) => {
       const known = nodeId === undefined ? undefined : hello?.url ?? this.#book.urlOf(nodeId);
       return nodeId === undefined || known === undefined ? [] : [[nodeId, known] as const];
     });
@@ -406,17 +411,18 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
       this.#hello = text;
       this.#helloVersion++;
     }
-    if (path.toldVersion === this.#helloVersion) return;
-    path.toldVersion = this.#helloVersion;
-    path.send(text);
+    for (const path of paths) {
+      if (path.toldVersion === this.#helloVersion) continue;
+      path.toldVersion = this.#helloVersion;
+      path.send(text);
+    }
   }
 
   /** Sends the hello to all verified peers in a later turn, so that several changes are sent together. */
   #tellLater(): void {
+    if (this.#sink === undefined) return;
     this.#tellTimer?.cancel();
-    this.#tellTimer = this.#context.clock.timer(0, () => {
-      for (const path of this.#table.provenPaths()) this.#tell(path);
-    });
+    this.#tellTimer = this.#context.clock.timer(0, () => this.#tell());
   }
 }
 

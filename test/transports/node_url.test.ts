@@ -2,10 +2,11 @@
 import { connect } from "node:tls";
 import { expect, test } from "bun:test";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
+import { createCluster } from "../../src/create.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { dial } from "../../src/lib/dial.ts";
-import type { ServeOptions } from "../../src/server/serve.ts";
+import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { freePort } from "../support/free_port.ts";
 import { emptyFolder } from "../support/getting.ts";
@@ -39,6 +40,22 @@ test("nodes behind proxies reach each other by nodeUrl, even if they are configu
 });
 
 const secret = "only the nodes know";
+
+test("nodes that join a seed node before they listen find each other once one of them listens", async () => {
+  await using a = await serveNode({ nodeId: "a", secret, raft: false });
+  await using ends = new AsyncDisposableStack();
+  const join = async (nodeId: string) => {
+    const cluster = createCluster({ nodeId, nodes: [a.url], secret, raft: false });
+    ends.defer(async () => void await cluster.shutdown({ force: true }));
+    await cluster.start();
+    await until(`${nodeId} to be ready`, () => cluster.ready);
+    return cluster;
+  };
+  const [b, c] = [await join("b"), await join("c")];
+  const listener = await serve(b, { port: 0 });
+  ends.defer(() => listener.close());
+  await until("b and c to meet", () => c.view().nodes.length === 3);
+});
 
 test("a leaving node redirects no client to a node with `publicUrl: null`", async () => {
   const options = { secret, raft: false, logger: silentLogger };
