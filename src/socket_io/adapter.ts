@@ -201,7 +201,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       for (const clients of counts) countClients(clients);
       if (answers.silent === 0) expected = counts.reduce((sum, clients) => sum + clients, 0);
       if (received >= expected) end();
-      return serversIn({ ...answers, answers: counts });
+      // If the one addressed socket may be on a lost node, Socket.IO must time out. It would otherwise report success.
+      const isUnanswered = expectsSingleResponse(options) && counts.every((clients) => clients === 0);
+      return serversIn({ ...answers, answers: counts }) + (isUnanswered ? lost.length : 0);
     });
   }
 
@@ -401,6 +403,11 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
  */
 function serversIn({ answers, silent }: Answers<unknown>): number {
   return 1 + answers.length + silent;
+}
+
+/** Whether the event was emitted to one remote socket, from the result of `fetchSockets()`. */
+function expectsSingleResponse({ flags = {} }: BroadcastOptions): boolean {
+  return "expectSingleResponse" in flags && flags.expectSingleResponse === true;
 }
 
 /**

@@ -758,6 +758,21 @@ describe("nodes", () => {
     expect(await a.io.fetchSockets()).toHaveLength(2);
   });
 
+  test("emitWithAck() of a remote socket fails if its node is lost, but not if another node is", async () => {
+    await using servers = await three();
+    const [a, b, c] = servers.all;
+    acknowledge(servers, "who", (index) => index);
+    const sockets = await a.io.fetchSockets();
+    servers.hub.block("a", "c");
+    const outcomes = [b, c].map(({ socket }) =>
+      sockets.find(({ id }) => id === socket.id)?.timeout(2 * PATIENCE_MS).emitWithAck("who").catch(() =>
+        "failed"
+      )
+    );
+    await c.cluster.shutdown({ force: true });
+    expect(await Promise.all(outcomes)).toEqual([1, "failed"]);
+  });
+
   test("a late acknowledgement from a node that was lost does not replace that of another client", async () => {
     await using servers = await three({
       logger: silentLogger,
