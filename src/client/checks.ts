@@ -1,11 +1,25 @@
 /** Checks the values that an application passes. Each check throws `invalid-option` for an invalid value. */
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
+import type { RequestOptions } from "./contract.ts";
 
 export function checkNumber(action: string, name: string, value: unknown, least: number): void {
   if (Number.isInteger(value) && (value as number) >= least && (value as number) <= TIMER_MS_MAX) return;
   const rule = `${name} must be a whole number from ${least} to ${TIMER_MS_MAX}`;
   throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}, not ${shown(value)}`);
+}
+
+export function checkRequestOptions(options: RequestOptions): void {
+  const refuse = (rule: string, value: unknown): never => {
+    throw new FlotillaError("invalid-option", `cannot make a request: ${rule}, not ${shown(value)}`);
+  };
+  if (typeof options !== "object" || options === null) refuse("the options must be an object", options);
+  const { timeoutMs, signal } = options;
+  if (timeoutMs !== undefined) checkNumber("make a request", "timeoutMs", timeoutMs, 1);
+  // Like fetch(), accepts null. Does not use instanceof, because the signal may come from a polyfill.
+  if (signal && typeof signal.addEventListener !== "function") {
+    refuse("signal must be an AbortSignal", signal);
+  }
 }
 
 export function checkData(action: string, data: unknown): asserts data is string | Uint8Array {

@@ -1,7 +1,7 @@
 import { encodeRequest, type ReplyData, TOPIC } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
-import { checkNumber } from "./checks.ts";
+import { checkRequestOptions } from "./checks.ts";
 import type { ClientSettings, RequestOptions } from "./contract.ts";
 import type { SendQueue } from "./send_queue.ts";
 import type { ServerConnection } from "./server_connection.ts";
@@ -44,12 +44,13 @@ export class Requests {
   ask(
     topic: number,
     data: string | Uint8Array,
-    { timeoutMs = TIMEOUT_MS_DEFAULT, signal }: RequestOptions,
+    options: RequestOptions,
     post: (send: Pending["send"]) => boolean,
     isOnce = false,
   ): Promise<string | Bytes> {
     return new Promise((resolve, reject) => {
-      checkNumber("make a request", "timeoutMs", timeoutMs, 1);
+      checkRequestOptions(options);
+      const { timeoutMs = TIMEOUT_MS_DEFAULT, signal } = options;
       const { clock, sender } = this.#settings;
       const number = this.#lastNumber = (this.#lastNumber + 1) >>> 0;
       const settle = (reply: ReplyData): void => {
