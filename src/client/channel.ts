@@ -41,14 +41,6 @@ interface Change {
   next?: Change;
 }
 
-/** What the application has done with `members()` since the latest `subscribed` event. */
-interface Lists {
-  /** Whether a call has finished. The calls before that count as the application's answer to the event. */
-  hasFinished: boolean;
-  /** Whether another call was made after that. */
-  hasLaterCall: boolean;
-}
-
 interface Events {
   readonly message: { readonly data: string | Bytes; readonly info: MessageInfo };
   readonly join: Member;
@@ -107,7 +99,8 @@ export class Channel implements ClientChannel {
    * They share the list, because a `leave` listener may make thousands of calls when a node dies.
    */
   #lastChange: Pick<Change, "next"> = {};
-  #lists: Lists = { hasFinished: false, hasLaterCall: false };
+  /** Whether a member list has arrived that was requested since the latest `subscribed` event. */
+  #reload = { hasList: false };
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
@@ -154,13 +147,10 @@ export class Channel implements ClientChannel {
     let start = this.#lastChange;
     // Events from before a gap are ignored. A lost event may have undone them, and the list would already show that.
     const stopSkipping = this.#events.on("gap", () => start = this.#lastChange);
-    const lists = this.#lists;
-    lists.hasLaterCall ||= lists.hasFinished;
-    const reply = await this.#ask(TOPIC.members, this.name, options).finally(() => {
-      stopSkipping();
-      lists.hasFinished = true;
-    });
-    const listed: Member[] = JSON.parse(reply as string);
+    const reload = this.#reload;
+    const asked = this.#ask(TOPIC.members, this.name, options);
+    asked.then(() => reload.hasList = true, () => {});
+    const listed: Member[] = JSON.parse(await asked.finally(stopSkipping) as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
     // Otherwise, the application could get a `join` event, and then an older list without that member.
     await sleep(this.#settings.clock, 0);
@@ -236,11 +226,28 @@ export class Channel implements ClientChannel {
   /** Must be called when the client may have missed publications although it stayed connected. */
   missed(): void {
     this.#events.emit("gap", null);
+    this.#mayHaveMissed();
+  }
+
+  /**
+   * Makes the application reload, unless it still waits for its first list, which replaces the skipped events.
+   * Otherwise, a client that cannot keep up would reload again and again.
+   */
+  #skipped(): void {
+    this.#events.emit("gap", null);
+    const reload = this.#reload;
+    // In a microtask, `hasList` reflects exactly the replies that came before this frame.
+    queueMicrotask(() => {
+      if (reload.hasList && reload === this.#reload) this.#mayHaveMissed();
+    });
+  }
+
+  #mayHaveMissed(): void {
     if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed();
   }
 
   #subscribed(): void {
-    this.#lists = { hasFinished: false, hasLaterCall: false };
+    this.#reload = { hasList: false };
     this.#events.emit("subscribed", { recovered: false });
   }
 
@@ -267,10 +274,7 @@ export class Channel implements ClientChannel {
       this.#lastChange = this.#lastChange.next = change;
       this.#events.emit(frame.event, frame.member);
     } else if (frame.kind === "skipped") {
-      // After `subscribed`, the application starts afresh from the next list. Another `subscribed` would make it
-      // reload again and again.
-      if (this.#lists.hasLaterCall) this.missed();
-      else this.#events.emit("gap", null);
+      this.#skipped();
     } else {
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();

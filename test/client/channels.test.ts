@@ -283,6 +283,17 @@ describe("repeated publications", () => {
   });
 });
 
+test("members() and publish() refuse invalid options with `invalid-option`", async () => {
+  const { client, socket } = await connected();
+  const room = client.channel("news");
+  const codes = [null, { signal: 1 }].flatMap((options) => [
+    codeOf(room.members(options as never)),
+    codeOf(room.publish("hi", options as never)),
+  ]);
+  expect([await Promise.all(codes), socket.frames]).toEqual([new Array(4).fill("invalid-option"), []]);
+  client.close();
+});
+
 test("a publication that is neither text nor a Uint8Array is refused", async () => {
   const { client, socket } = await connected();
   const codes = [new Uint8Array([1, 2]).buffer, { text: "hi" }].map((data) =>
@@ -306,29 +317,22 @@ test("a `missed` frame causes no `subscribed` event while the subscription is st
   client.close();
 });
 
-test("a `skipped` frame causes a `subscribed` event, unless the lists that it precedes answer such an event", async () => {
-  const clock = new SimClock();
-  const node = new FakeNode();
-  await using client = await node.connect({ clock });
-  await clock.advance(1);
-  const socket = node.sockets[0] as FakeSocket;
-  const room = client.channel("room");
-  let count = 0;
-  room.on("subscribed", () => void count++);
-  await Promise.all([room.subscribe(), accept(() => socket)]);
-  /** Loads two lists at once. The node drops events before each. */
-  const countAfterLists = async (): Promise<number> => {
-    const lists = [room.members(), room.members()];
-    for (const { number } of socket.frames.slice(-2) as RequestFrame[]) {
-      socket.say(encodeSkipped("room"));
-      socket.say(encodeReply(number, "[]"));
-      await clock.advance(1);
-    }
-    await Promise.all(lists);
-    return count;
-  };
-  expect([await countAfterLists(), await countAfterLists(), await countAfterLists()]).toEqual([1, 2, 2]);
-});
+test.each([[0, 1], [1, 2]])(
+  "after %i member lists have arrived, a `skipped` frame brings the number of `subscribed` events to %i",
+  async (arrived, expected) => {
+    const { client, socket } = await connected();
+    const room = client.channel("room");
+    let count = 0;
+    room.on("subscribed", () => void count++);
+    await Promise.all([room.subscribe(), accept(() => socket)]);
+    const lists = Promise.all([room.members(), room.members()]);
+    const frames = (socket.frames.slice(-2) as RequestFrame[]).map(({ number }) => encodeReply(number, "[]"));
+    for (const frame of frames.toSpliced(arrived, 0, encodeSkipped("room"))) socket.say(frame);
+    await lists;
+    client.close();
+    expect(count).toBe(expected);
+  },
+);
 
 test("after a reconnect, a `missed` frame causes no `subscribed` event until the client has resubscribed", async () => {
   const clock = new SimClock();
