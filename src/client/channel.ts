@@ -15,6 +15,7 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
+import { Reloads } from "./reloads.ts";
 
 /** The average pause before the first retry of a subscription for which the server's handler failed, in ms. */
 const PAUSE_MS = 3_000;
@@ -99,8 +100,7 @@ export class Channel implements ClientChannel {
    * They share the list, because a `leave` listener may make thousands of calls when a node dies.
    */
   #lastChange: Pick<Change, "next"> = {};
-  /** Whether a member list has arrived that was requested since the latest `subscribed` event. */
-  #reload = { hasList: false };
+  readonly #reloads: Reloads;
 
   constructor(name: string, ask: Ask, settings: Pick<ClientSettings, "clock" | "logger" | "random">) {
     this.name = name;
@@ -110,6 +110,7 @@ export class Channel implements ClientChannel {
     this.#ask = typeof name !== "string" || /\p{Cs}/u.test(name) ? refuseName : ask;
     this.#settings = settings;
     this.#events = new Emitter(settings.logger);
+    this.#reloads = new Reloads(settings, () => this.#mayHaveMissed());
   }
 
   subscribe(): Promise<void> {
@@ -134,7 +135,10 @@ export class Channel implements ClientChannel {
   }
 
   #leave(): Promise<unknown> {
-    return this.#ask(TOPIC.unsubscribe, this.name, {}, true).catch(() => {});
+    return this.#ask(TOPIC.unsubscribe, this.name, {}, true).then(
+      () => this.#events.emit("gap", null),
+      () => {},
+    );
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
@@ -147,9 +151,8 @@ export class Channel implements ClientChannel {
     let start = this.#lastChange;
     // Events from before a gap are ignored. A lost event may have undone them, and the list would already show that.
     const stopSkipping = this.#events.on("gap", () => start = this.#lastChange);
-    const reload = this.#reload;
     const asked = this.#ask(TOPIC.members, this.name, options);
-    asked.then(() => reload.hasList = true, () => {});
+    this.#reloads.asked(asked);
     const listed: Member[] = JSON.parse(await asked.finally(stopSkipping) as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
     // Otherwise, the application could get a `join` event, and then an older list without that member.
@@ -229,26 +232,12 @@ export class Channel implements ClientChannel {
     this.#mayHaveMissed();
   }
 
-  /**
-   * Makes the application reload, unless it still waits for its first list, which replaces the skipped events.
-   * Otherwise, a client that cannot keep up would reload again and again.
-   */
-  #skipped(): void {
-    this.#events.emit("gap", null);
-    const reload = this.#reload;
-    // In a microtask, `hasList` reflects exactly the replies that came before this frame.
-    queueMicrotask(() => {
-      if (reload.hasList && reload === this.#reload) this.#mayHaveMissed();
-    });
-  }
-
   #mayHaveMissed(): void {
     if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed();
   }
 
   #subscribed(): void {
-    this.#reload = { hasList: false };
-    this.#events.emit("subscribed", { recovered: false });
+    this.#reloads.subscribed(() => this.#events.emit("subscribed", { recovered: false }));
   }
 
   #enterLater(backoff: Backoff): void {
@@ -274,8 +263,10 @@ export class Channel implements ClientChannel {
       this.#lastChange = this.#lastChange.next = change;
       this.#events.emit(frame.event, frame.member);
     } else if (frame.kind === "skipped") {
-      this.#skipped();
+      this.#events.emit("gap", null);
+      this.#reloads.skipped();
     } else {
+      this.#events.emit("gap", null);
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
@@ -290,6 +281,7 @@ export class Channel implements ClientChannel {
   }
 
   #end(error: FlotillaError): void {
+    this.#reloads.cancel();
     this.#pause?.cancel();
     this.#wanted?.reject(error);
     this.#wanted = undefined;

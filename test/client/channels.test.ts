@@ -4,8 +4,10 @@ import {
   encodeGoodbye,
   encodeHello,
   encodeMissed,
+  encodePong,
   encodePresence,
   encodePublicationHead,
+  encodeRemoved,
   encodeReply,
   encodeSkipped,
   type Member,
@@ -14,6 +16,7 @@ import {
 } from "../../src/client_protocol.ts";
 import { ORIGINS_MAX } from "../../src/client/seen_publications.ts";
 import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
+import { every } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -317,20 +320,84 @@ test("a `missed` frame causes no `subscribed` event while the subscription is st
   client.close();
 });
 
-test.each([[0, 1], [1, 2]])(
-  "after %i member lists have arrived, a `skipped` frame brings the number of `subscribed` events to %i",
-  async (arrived, expected) => {
+describe("a `skipped` frame", () => {
+  /** Returns a subscribed client, whose `subscribed` listener calls `members()` `loads` times. */
+  async function watching(loads: number) {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    const client = await node.connect({ clock });
+    await clock.advance(1);
+    const socket = node.sockets[0] as FakeSocket;
+    const room = client.channel("room");
+    const times: number[] = [];
+    room.on("subscribed", () => {
+      times.push(clock.now());
+      for (let count = 0; count < loads; count++) room.members().catch(() => {});
+    });
+    await Promise.all([room.subscribe(), accept(() => socket)]);
+    return { clock, socket, room, times, [Symbol.dispose]: () => client.close() };
+  }
+
+  test("causes no `subscribed` event while the listener of the last one waits for its first list", async () => {
+    using it = await watching(1);
+    it.socket.say(encodeSkipped("room"));
+    it.socket.say(encodeReply(2, "[]"));
+    await it.clock.advance(5_000);
+    expect(it.times).toHaveLength(1);
+  });
+
+  test("causes a `subscribed` event if it follows that first list", async () => {
+    using it = await watching(2);
+    it.socket.say(encodeReply(2, "[]"));
+    it.socket.say(encodeSkipped("room"));
+    await it.clock.advance(1);
+    expect(it.times).toHaveLength(2);
+  });
+
+  test("causes a `subscribed` event if the list was not requested by a `subscribed` listener", async () => {
+    using it = await watching(0);
+    it.room.members().catch(() => {});
+    it.socket.say(encodeSkipped("room"));
+    await it.clock.advance(1);
+    expect(it.times).toHaveLength(2);
+  });
+
+  test("causes `subscribed` events at growing intervals, and at once again after a quiet time", async () => {
+    using it = await watching(0);
+    for (let seconds = 0; seconds < 120; seconds++) {
+      it.socket.say(encodeSkipped("room"));
+      await it.clock.advance(1_000);
+    }
+    const pongs = every(it.clock, 1_000, () => it.socket.say(encodePong()));
+    const lastFrameAt = it.clock.now() - 1_000;
+    await it.clock.advance(300_000);
+    pongs.cancel();
+    expect(it.times.length).toBeLessThan(12);
+    expect(it.times.at(-1)).toBeGreaterThanOrEqual(lastFrameAt);
+    it.times.length = 0;
+    for (const ms of [1, 5_000]) {
+      it.socket.say(encodeSkipped("room"));
+      await it.clock.advance(ms);
+    }
+    expect(it.times).toHaveLength(2);
+  });
+});
+
+test.each(["unsubscribe()", "a `removed` frame"])(
+  "members() ignores presence events from before %s",
+  async (end) => {
     const { client, socket } = await connected();
     const room = client.channel("room");
-    let count = 0;
-    room.on("subscribed", () => void count++);
-    await Promise.all([room.subscribe(), accept(() => socket)]);
-    const lists = Promise.all([room.members(), room.members()]);
-    const frames = (socket.frames.slice(-2) as RequestFrame[]).map(({ number }) => encodeReply(number, "[]"));
-    for (const frame of frames.toSpliced(arrived, 0, encodeSkipped("room"))) socket.say(frame);
-    await lists;
+    const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+    const left = room.unsubscribe();
+    const members = room.members();
+    socket.say(encodePresence("room", "join", ann));
+    // The node has dropped Ann's `leave`.
+    socket.say(end === "unsubscribe()" ? encodeReply(1, "") : encodeRemoved("room"));
+    socket.say(encodeReply(2, "[]"));
+    expect(await members).toEqual([]);
     client.close();
-    expect(count).toBe(expected);
+    await left;
   },
 );
 

@@ -1,0 +1,69 @@
+import { Backoff } from "../lib/backoff.ts";
+import type { Timer } from "../lib/clock.ts";
+import type { ClientSettings } from "./contract.ts";
+
+/** The average pause between the first two reloads, in ms. It doubles while the node keeps skipping events. */
+const PAUSE_MS = 3_000;
+const PAUSE_MS_MAX = 48_000;
+
+/**
+ * Decides when a `skipped` frame makes the application reload a channel's members. Loading a list can cause such a
+ * frame, so a client that reloaded after each of them at once might never stop.
+ */
+export class Reloads {
+  readonly #clock: ClientSettings["clock"];
+  readonly #backoff: Backoff;
+  readonly #reload: () => void;
+  #timer: Timer | undefined;
+  /** The earliest time of the next reload. */
+  #nextAt = -Infinity;
+  #isEmitting = false;
+  /** Whether a listener of the latest `subscribed` event waits for a list, and none has got one yet. */
+  #latest = { isLoading: false };
+
+  /** `reload` must emit `subscribed`. */
+  constructor({ clock, random }: Pick<ClientSettings, "clock" | "random">, reload: () => void) {
+    this.#clock = clock;
+    this.#backoff = new Backoff(random, PAUSE_MS, PAUSE_MS_MAX);
+    this.#reload = reload;
+  }
+
+  /** Runs `emit`, which emits `subscribed`. */
+  subscribed(emit: () => void): void {
+    this.cancel();
+    this.#latest = { isLoading: false };
+    this.#isEmitting = true;
+    emit();
+    this.#isEmitting = false;
+  }
+
+  /** Must be called for each request for a member list. */
+  asked(reply: Promise<unknown>): void {
+    if (!this.#isEmitting) return;
+    const latest = this.#latest;
+    latest.isLoading = true;
+    const end = (): void => void (latest.isLoading = false);
+    reply.then(end, end);
+  }
+
+  /** Schedules a reload, unless one is under way. Its list then replaces the skipped events. */
+  skipped(): void {
+    // In a microtask, `isLoading` reflects exactly the replies that came before this frame.
+    queueMicrotask(() => {
+      if (this.#latest.isLoading || this.#timer !== undefined) return;
+      const waitMs = this.#nextAt - this.#clock.now();
+      if (waitMs < -PAUSE_MS_MAX) this.#backoff.reset();
+      this.#timer = this.#clock.timer(Math.max(Math.ceil(waitMs), 0), () => {
+        this.#timer = undefined;
+        this.#nextAt = this.#clock.now() + this.#backoff.next();
+        this.#reload();
+      });
+      this.#timer.unref?.();
+    });
+  }
+
+  cancel(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+}
