@@ -201,9 +201,9 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       for (const clients of counts) countClients(clients);
       if (answers.silent === 0) expected = counts.reduce((sum, clients) => sum + clients, 0);
       if (received >= expected) end();
-      // If the one addressed socket may be on a lost node, Socket.IO must time out. It would otherwise report success.
+      // If no server has the one addressed socket, Socket.IO must time out. It would otherwise report success.
       const isUnanswered = expectsSingleResponse(options) && counts.every((clients) => clients === 0);
-      return serversIn({ ...answers, answers: counts }) + (isUnanswered ? lost.length : 0);
+      return serversIn({ ...answers, answers: counts }) + (isUnanswered ? 1 : 0);
     });
   }
 

@@ -763,14 +763,18 @@ describe("nodes", () => {
     const [a, b, c] = servers.all;
     acknowledge(servers, "who", (index) => index);
     const sockets = await a.io.fetchSockets();
+    const remote = (id: string | undefined) => sockets.find((each) => each.id === id);
     servers.hub.block("a", "c");
-    const outcomes = [b, c].map(({ socket }) =>
-      sockets.find(({ id }) => id === socket.id)?.timeout(2 * PATIENCE_MS).emitWithAck("who").catch(() =>
-        "failed"
-      )
-    );
+    const ask = ({ socket }: TestServer) =>
+      remote(socket.id)?.timeout(2 * PATIENCE_MS).emitWithAck("who").catch(() => "failed");
+    const before = [b, c].map(ask);
     await c.cluster.shutdown({ force: true });
-    expect(await Promise.all(outcomes)).toEqual([1, "failed"]);
+    await until(
+      "a to lose c",
+      () => a.cluster.view().nodes.every(({ nodeId, status }) => nodeId !== "c" || status === "down"),
+    );
+    const outcomes = [...before, ...[b, c].map(ask)];
+    expect(await Promise.all(outcomes)).toEqual([1, "failed", 1, "failed"]);
   });
 
   test("a late acknowledgement from a node that was lost does not replace that of another client", async () => {
