@@ -142,7 +142,8 @@ export class AddressBook {
       const since = failingSince ?? clock.now();
       const timer = clock.timer(LOOKUP_PAUSE_MS, () => {
         this.#lookups.delete(lookup);
-        if (clock.now() < since + JOIN_MS_MAX) void this.#probe(origin, since);
+        // A peer has already named the other nodes, so the retries would only delay this node.
+        if (this.#dialling.isAlone() && clock.now() < since + JOIN_MS_MAX) void this.#probe(origin, since);
       });
       return lookup.signal.addEventListener("abort", () => timer.cancel());
     }

@@ -170,6 +170,18 @@ describe("WsTransport", () => {
     },
   );
 
+  test("a new node that has met a running node does not wait for the lookup of another name", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("old");
+    const addressesOf = (host: string) =>
+      host === "old" ? Promise.resolve([]) : Promise.reject({ code: "EAI_AGAIN" });
+    const node = await cluster.node("new", [{ url: origin("old") }, { url: origin("gone") }], {
+      addressesOf,
+    });
+    await cluster.clock.runUntil(() => !node.transport.isDiscovering, 500);
+    expect(node.joined("old")).toBe(true);
+  });
+
   test("a node connects although each lookup takes 5 seconds, as when the first name server is down", async () => {
     const cluster = new WsCluster();
     await cluster.node("b");
