@@ -168,10 +168,12 @@ export function servable(
     channels: cluster.clientChannels,
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
-      address.usesTls = forNodes.usesTls;
       // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
       // listens for peers. Any other `nodePort` is advertised unchanged, because it may be a proxy's port.
       if (address.port === 0 || address.port === port) address.port = forNodes.port;
+      // A node may be attached to several servers, of which only some use TLS.
+      if (address.port === forNodes.port) address.usesTls = forNodes.usesTls;
+      else address.usesTls ??= forNodes.usesTls;
       serving.acceptor?.listening?.();
       if (options.publicUrl === null) return;
       cluster.publicUrl ??= (port === forNodes.port ? address.url : address.at(port, usesTls)) ?? null;
@@ -188,7 +190,8 @@ export class OwnAddress {
   readonly #host: string;
   readonly #given: string | undefined;
   port: number;
-  usesTls = false;
+  /** Undefined until the node listens. */
+  usesTls: boolean | undefined;
 
   constructor(
     { nodeAddress, nodePort, nodeUrl }: Pick<ResolvedOptions, "nodeAddress" | "nodePort" | "nodeUrl">,
@@ -204,7 +207,7 @@ export class OwnAddress {
    */
   get url(): string | undefined {
     if (this.#given !== undefined) return this.#given;
-    return this.port === 0 ? undefined : this.at(this.port, this.usesTls);
+    return this.port === 0 ? undefined : this.at(this.port, this.usesTls ?? false);
   }
 
   /** Returns the URL of this node with the given port. */

@@ -57,6 +57,19 @@ test("nodes that join a seed node before they listen find each other once one of
   await until("b and c to meet", () => c.view().nodes.length === 3);
 });
 
+test("a node that listens with and without TLS announces the scheme of the port that it announces", async () => {
+  await using a = await serveNode({ nodeId: "a", secret, raft: false });
+  await using b = await serveNode({ nodeId: "b", nodes: [a.url], secret, raft: false });
+  b.cluster.serving.listening(await freePort(), true);
+  await until("b to join", () => b.cluster.view().nodes.length === 2);
+  // Node c does not listen, so only its own dial can connect it to b.
+  const c = createCluster({ nodeId: "c", nodes: [a.url], secret, raft: false });
+  await using ends = new AsyncDisposableStack();
+  ends.defer(async () => void await c.shutdown({ force: true }));
+  await c.start();
+  await until("c to meet b", () => c.view().nodes.length === 3);
+});
+
 test("a leaving node redirects no client to a node with `publicUrl: null`", async () => {
   const options = { secret, raft: false, logger: silentLogger };
   await using a = await serveNode({ ...options, nodeId: "a" });
