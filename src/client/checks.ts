@@ -17,7 +17,7 @@ export function checkRequestOptions(options: RequestOptions): void {
   const { timeoutMs, signal } = options;
   if (timeoutMs !== undefined) checkNumber("make a request", "timeoutMs", timeoutMs, 1);
   // Like fetch(), accepts null. Does not use instanceof, because the signal may come from a polyfill.
-  if (signal && typeof signal.addEventListener !== "function") {
+  if (signal !== undefined && signal !== null && typeof signal.addEventListener !== "function") {
     refuse("signal must be an AbortSignal", signal);
   }
 }

@@ -289,11 +289,11 @@ describe("repeated publications", () => {
 test("members() and publish() refuse invalid options with `invalid-option`", async () => {
   const { client, socket } = await connected();
   const room = client.channel("news");
-  const codes = [null, { signal: 1 }].flatMap((options) => [
+  const codes = [null, { signal: 1 }, { signal: false }].flatMap((options) => [
     codeOf(room.members(options as never)),
     codeOf(room.publish("hi", options as never)),
   ]);
-  expect([await Promise.all(codes), socket.frames]).toEqual([new Array(4).fill("invalid-option"), []]);
+  expect([await Promise.all(codes), socket.frames]).toEqual([new Array(6).fill("invalid-option"), []]);
   client.close();
 });
 
