@@ -236,7 +236,7 @@ export class DialLoop {
     const found = await addressesOf(url.hostname, lookup.signal).catch((): string[] => []);
     if (lookup.signal.aborted) return;
     const { host } = url;
-    url.hostname = found[Math.floor(random.float() * found.length)] ?? url.hostname;
+    if (found.length > 1) url.hostname = found[Math.floor(random.float() * found.length)] ?? url.hostname;
     this.#dialNow(url.href, host, sharedAddresses(found).includes(url.hostname));
   }
 

@@ -10,6 +10,7 @@
  * Deno's own client and does not import the package: the import would make Deno ask the user for the
  * permission, and stop the whole process until the user answers.
  */
+import { FlotillaError } from "./errors.ts";
 import { orFromNpm } from "./npm_package.ts";
 import { isServerRuntime } from "./runtime.ts";
 import type { StandardWebSocket } from "./standard_socket.ts";
@@ -28,8 +29,8 @@ export interface ClientWebSocketOptions {
    */
   readonly zeroMask?: boolean | undefined;
   /**
-   * The certificates for a `wss:` URL. Only Bun and the ws package use this option. Other WebSocket clients,
-   * including Deno's built-in one, ignore it.
+   * The certificates for a `wss:` URL. Only Bun and the ws package use this option. Deno's built-in
+   * client refuses it, and other clients ignore it.
    */
   readonly tls?: Certificate | undefined;
   /** Must abort if the attempt fails or is cancelled, to close the TCP connection of `prepareTls()`. */
@@ -120,15 +121,20 @@ export async function openClientWebSocket(
     const settings = { headers, perMessageDeflate: false, ...masking, ...tls, ...prepared };
     return take({ webSocket: new ws.WebSocket(url, protocols, settings), holdsSmallWrites: false });
   }
-  // Of the runtimes' own clients, only Bun's can check the certificate of an IP address against a name.
-  const target = bun === undefined && named.hostname !== hostname ? named.href : url;
+  if (deno !== undefined && (options.tls !== undefined || named.hostname !== hostname)) {
+    throw new FlotillaError(
+      "unsupported",
+      "Deno's own WebSocket client cannot use a certificate or a shared host name with TLS: " +
+        `install the ws package and run with --allow-env=${VARIABLE_READ}`,
+    );
+  }
   const serverName = named.hostname === hostname ? {} : { serverName: named.hostname.replace(/\.$/, "") };
   const webSocket = isServerRuntime()
-    ? new (WebSocket as unknown as ExtendedWebSocket)(target, {
+    ? new (WebSocket as unknown as ExtendedWebSocket)(url, {
       headers: { ...headers },
       protocols,
       tls: { ...tls, ...serverName },
     })
-    : new WebSocket(target, protocols);
+    : new WebSocket(url, protocols);
   take({ webSocket, holdsSmallWrites: deno !== undefined });
 }

@@ -20,11 +20,23 @@ export async function awaitDns(host: string, signal: AbortSignal): Promise<void>
 
 /**
  * Returns all addresses of `host` (IPv6 addresses in brackets). Returns an empty list if the runtime cannot
- * look up names. Rejects like `awaitDns`, and also if `host` has no address.
+ * look up names. On Deno, omits the addresses that the process has no permission to dial. Rejects like `awaitDns`, and also if `host` has no address.
  */
 export async function addressesOf(host: string, signal: AbortSignal): Promise<readonly string[]> {
-  if (!isServerRuntime()) return [];
+  if (!isServerRuntime() || !isPermitted(host)) return [];
   await awaitDns(host, signal);
   const { lookUp } = await import("./dns_node.ts");
-  return await lookUp(host);
+  return (await lookUp(host)).filter(isPermitted);
+}
+
+interface DenoGlobal {
+  readonly Deno?: {
+    readonly permissions: { querySync(wanted: { name: "net"; host: string }): { readonly state: string } };
+  };
+}
+
+/** Whether this process may reach `host`. Without the permission, Deno would stop the process to ask the user. */
+function isPermitted(host: string): boolean {
+  const state = (globalThis as DenoGlobal).Deno?.permissions.querySync({ name: "net", host }).state;
+  return state === undefined || state === "granted";
 }
