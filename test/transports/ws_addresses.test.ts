@@ -182,6 +182,18 @@ describe("WsTransport", () => {
     expect(node.joined("old")).toBe(true);
   });
 
+  test("a node that nobody can dial reconnects at once to a node that returns after a long outage", async () => {
+    const cluster = new WsCluster();
+    const seed = [{ url: origin("a") }];
+    await cluster.node("a");
+    const b = await cluster.node("b", seed);
+    const guest = await cluster.node("guest", seed, { advertise: () => undefined });
+    await cluster.clock.runUntil(() => guest.joined("a", "b"), 5_000);
+    await Promise.all([b.transport.stop(), cluster.clock.advance(1_800_000)]);
+    await cluster.node("b", seed);
+    await cluster.clock.runUntil(() => guest.joined("b"), 1_000);
+  });
+
   test("a node connects although each lookup takes 5 seconds, as when the first name server is down", async () => {
     const cluster = new WsCluster();
     await cluster.node("b");
