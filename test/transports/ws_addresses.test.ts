@@ -188,7 +188,8 @@ describe("WsTransport", () => {
     await cluster.node("a");
     const b = await cluster.node("b", seed);
     const guest = await cluster.node("guest", seed, { advertise: () => undefined });
-    await cluster.clock.runUntil(() => guest.joined("a", "b"), 5_000);
+    await cluster.clock.advance(5_000);
+    expect(guest.joined("a", "b")).toBe(true);
     await Promise.all([b.transport.stop(), cluster.clock.advance(1_800_000)]);
     await cluster.node("b", seed);
     await cluster.clock.runUntil(() => guest.joined("b"), 1_000);
