@@ -43,6 +43,8 @@ interface Host {
   readonly from: TcpEnd | null;
   /** The port of the server. 0 if it is unknown. */
   readonly port: number;
+  /** Whether the server is known to use TLS. */
+  readonly usesTls: boolean;
   readonly loopbackOnly: boolean;
   /** Upgrades a request. Returns undefined if that is impossible, for example because the client has gone. */
   upgrade(
@@ -73,9 +75,8 @@ export function hosting(
   let opening: Promise<{ limiter: ConnectionLimiter; sockets: OpenSockets }> | undefined;
   const open = async (
     host: Host,
-    usesTls: boolean,
   ): Promise<{ limiter: ConnectionLimiter; sockets: OpenSockets }> => {
-    cluster.serving.listening(host.port, usesTls);
+    cluster.serving.listening(host.port, host.usesTls);
     const { findRoom } = await import("./sockets/descriptors.ts");
     const { connections = Infinity } = settings.limits;
     const limiter = new ConnectionLimiter(settings, Math.min(connections, findRoom().clients));
@@ -87,14 +88,13 @@ export function hosting(
     const request = c.req.raw;
     // The base is for requests without a Host header, whose URL is only a path on Bun.
     if (!URL.canParse(request.url, "http://localhost")) return void (c.res = invalidUrl());
-    const usesTls = request.url.startsWith("https:");
-    const { limiter, sockets } = await (opening ??= open(host, usesTls));
+    const { limiter, sockets } = await (opening ??= open(host));
     const fetch = async (_request: Request, { flotilla }: ServerEnv): Promise<Response> => {
       setRequestContext(c, flotilla);
       await next();
       return c.res;
     };
-    const { loopbackOnly } = host;
+    const { usesTls, loopbackOnly } = host;
     const answer = await exchange(
       { ...settings, fetch, refuse: undefined, usesTls, loopbackOnly },
       limiter,
@@ -141,6 +141,7 @@ function hostOf(c: HttpContext, clock: Clock): Host | undefined {
     return {
       from: bun.requestIP(request),
       port: bun.port,
+      usesTls: request.url.startsWith("https:"),
       loopbackOnly: isLoopback(bun.hostname),
       upgrade: (wanted, sockets) => upgradeOnBun(bun, request, wanted, sockets),
     };
@@ -151,6 +152,8 @@ function hostOf(c: HttpContext, clock: Clock): Host | undefined {
   return {
     from: { address: hostname, port },
     port: 0,
+    // The URL proves nothing on Deno, where a client can choose its scheme with an absolute request target.
+    usesTls: false,
     // Deno does not report the server's listening address. If the client's address is a loopback address,
     // assumes that the server listens only on loopback.
     loopbackOnly: isLoopback(hostname ?? ""),

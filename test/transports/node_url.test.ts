@@ -3,6 +3,7 @@ import { connect } from "node:tls";
 import { expect, test } from "bun:test";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import { createCluster } from "../../src/create.ts";
+import { flotillaRoutes } from "../../mod.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { dial } from "../../src/lib/dial.ts";
@@ -68,6 +69,15 @@ test("a node that listens with and without TLS announces the scheme of the port 
   ends.defer(async () => void await c.shutdown({ force: true }));
   await c.start();
   await until("c to meet b", () => c.view().nodes.length === 3);
+});
+
+test("a request with an absolute https: target does not make a node on Deno announce wss:", async () => {
+  const cluster = createCluster({ nodeId: "a", secret, nodePort: 8080, logger: silentLogger });
+  const routes = flotillaRoutes(cluster, { authenticate: () => null });
+  // Only Deno passes such an object. The other runtimes ignore it.
+  await routes.fetch(new Request("https://chat.example.com/ws"), { remoteAddr: { hostname: "192.0.2.1" } });
+  expect(cluster.publicUrl ?? "").not.toContain("wss:");
+  await cluster.shutdown({ force: true });
 });
 
 test("a leaving node redirects no client to a node with `publicUrl: null`", async () => {
