@@ -340,7 +340,8 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     if (this.#sink !== undefined) {
       this.#loops.get(path)?.closed(reason);
       if (wasProven && nodeId !== undefined) this.#book.lost(nodeId);
-      // Otherwise, the hello would be unchanged when the peer returns, and guests would not hear of it.
+      // Sends a hello without the lost peer. Only changed hellos are sent, so guests would otherwise not be told
+      // when the peer returns.
       if (wasProven) this.#tellLater();
     }
     this.#loops.delete(path);

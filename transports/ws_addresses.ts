@@ -142,7 +142,7 @@ export class AddressBook {
       const since = failingSince ?? clock.now();
       const timer = clock.timer(LOOKUP_PAUSE_MS, () => {
         this.#lookups.delete(lookup);
-        // A peer has already named the other nodes, so the retries would only delay this node.
+        // Stops retrying once a peer is connected, because that peer sends the addresses of the other nodes.
         if (this.#dialling.isAlone() && clock.now() < since + JOIN_MS_MAX) void this.#probe(origin, since);
       });
       return lookup.signal.addEventListener("abort", () => timer.cancel());

@@ -78,8 +78,8 @@ export interface DialledAddress {
   /** Whether this address was learnt from a peer. Otherwise it was configured. */
   readonly learnt: boolean;
   /**
-   * Set if `url` has one of the IP addresses of this host, for example `chat-nodes:8080`. The loop then makes only
-   * one attempt.
+   * A host name and port, for example `chat-nodes:8080`. If it is set, `url` contains one of the name's IP
+   * addresses, and the loop makes only one attempt.
    */
   readonly probedHost?: string;
 }

@@ -166,7 +166,7 @@ export class Feeds {
     feed.end = next;
     this.#nodeOffset += bytes;
     if (next.offset % LAG_BYTES_MAX < bytes) {
-      for (const watcher of feed.watchers.values()) if (lagOf(watcher) > LAG_BYTES_MAX) skip(watcher);
+      for (const watcher of feed.watchers.values()) if (lagOf(watcher) > LAG_BYTES_MAX) dropEvents(watcher);
     }
     if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) this.#limitNodeLag();
     if (feed.upToDate.size === 0) return;
@@ -261,7 +261,7 @@ export class Feeds {
 
   #hasRoom({ outbox, queuedBytes }: Client): boolean {
     if (queuedBytes < OWN_BYTES) return true;
-    // Beyond `sinkBytesMax`, messages would wait behind the events in the outbox, where they can expire.
+    // If events took more than `sinkBytesMax`, later messages would wait in the outbox's queue and could time out.
     const { outboxBytesMax, sinkBytesMax } = outbox.options;
     return this.#hasMemory && outbox.queuedBytes < Math.min(outboxBytesMax * SHARE, sinkBytesMax);
   }
@@ -277,12 +277,13 @@ export class Feeds {
       feeds.reduce((sum, feed) => sum + backlogOf(feed), 0) <= this.#nodeLagBytesMax;
     if (fits()) return;
     const watchers = feeds.flatMap((feed) => [...feed.watchers.values()].filter((each) => lagOf(each) > 0));
-    // Adds up each client's channels. Otherwise, a client with many small backlogs would never be the one to pay.
+    // Ranks clients by their total lag. Otherwise, a client with many small backlogs would keep them, while others
+    // lose theirs.
     const lags = new Map<Client, number>();
     for (const each of watchers) lags.set(each.client, (lags.get(each.client) ?? 0) + lagOf(each));
     for (let lagBytesMax = 2 * LAG_BYTES_MAX; !fits(); lagBytesMax /= 2) {
       for (const each of watchers) {
-        if (lagOf(each) > 0 && (lags.get(each.client) ?? 0) > lagBytesMax) skip(each);
+        if (lagOf(each) > 0 && (lags.get(each.client) ?? 0) > lagBytesMax) dropEvents(each);
       }
     }
   }
@@ -304,7 +305,7 @@ function lagOf({ feed, position }: Watcher): number {
  * Drops a watcher's pending events. Also drops those of its client's paused watchers, because the `missed` frame
  * makes the client reload all its channels.
  */
-function skip(watcher: Watcher): void {
+function dropEvents(watcher: Watcher): void {
   const { client } = watcher;
   for (const each of [watcher, ...client.paused ?? []]) each.position = each.feed.end;
   client.hasMissed = true;

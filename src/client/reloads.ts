@@ -28,7 +28,7 @@ export class Reloads {
     this.#reload = reload;
   }
 
-  /** Runs `emit`, which emits `subscribed`. */
+  /** Emits `subscribed` by calling `emit`. A list that a listener requests during this call counts as a reload. */
   subscribed(emit: () => void): void {
     this.cancel();
     this.#latest = { isLoading: false };
@@ -46,7 +46,7 @@ export class Reloads {
     reply.then(end, end);
   }
 
-  /** Schedules a reload, unless one is under way. Its list then replaces the skipped events. */
+  /** Schedules a reload. Does nothing if a reload is in progress, because its list replaces the skipped events. */
   skipped(): void {
     // In a microtask, `isLoading` reflects exactly the replies that came before this frame.
     queueMicrotask(() => {

@@ -20,7 +20,8 @@ export async function awaitDns(host: string, signal: AbortSignal): Promise<void>
 
 /**
  * Returns all addresses of `host` (IPv6 addresses in brackets). Returns an empty list if the runtime cannot
- * look up names. On Deno, omits the addresses that the process has no permission to dial. Rejects like `awaitDns`, and also if `host` has no address.
+ * look up names. On Deno, omits the addresses that the process has no permission to dial. Rejects like
+ * `awaitDns`, and also if `host` has no address.
  */
 export async function addressesOf(host: string, signal: AbortSignal): Promise<readonly string[]> {
   if (!isServerRuntime() || !isPermitted(host)) return [];

@@ -131,7 +131,7 @@ export class RaftNode implements LinkService, RaftPart {
     const calls: CallContext = {
       clock,
       random,
-      // A node may not form a cluster before its discovery has ended.
+      // Adds the time for discovery, during which this node forms no cluster and so has no leader.
       timeoutMs: () =>
         Math.min(proposalTimeoutMs + (context.isDiscovering?.() === true ? JOIN_MS_MAX : 0), TIMER_MS_MAX),
       holder: membership,

@@ -152,7 +152,7 @@ function hostOf(c: HttpContext, clock: Clock): Host | undefined {
   return {
     from: { address: hostname, port },
     port: 0,
-    // The URL proves nothing on Deno, where a client can choose its scheme with an absolute request target.
+    // On Deno, a client can forge the scheme of `request.url`, for example with `GET https://host/ HTTP/1.1`.
     usesTls: false,
     // Deno does not report the server's listening address. If the client's address is a loopback address,
     // assumes that the server listens only on loopback.

@@ -58,12 +58,12 @@ test("nodes that join a seed node before they listen find each other once one of
   await until("b and c to meet", () => c.view().nodes.length === 3);
 });
 
-test("a node that listens with and without TLS announces the scheme of the port that it announces", async () => {
+test("a node with a plain listener and a TLS listener announces ws: for its plain port", async () => {
   await using a = await serveNode({ nodeId: "a", secret, raft: false });
   await using b = await serveNode({ nodeId: "b", nodes: [a.url], secret, raft: false });
   b.cluster.serving.listening(await freePort(), true);
   await until("b to join", () => b.cluster.view().nodes.length === 2);
-  // Node c does not listen, so only its own dial can connect it to b.
+  // Node c does not listen, so it can meet b only by dialling the address that b announces.
   const c = createCluster({ nodeId: "c", nodes: [a.url], secret, raft: false });
   await using ends = new AsyncDisposableStack();
   ends.defer(async () => void await c.shutdown({ force: true }));
@@ -74,7 +74,7 @@ test("a node that listens with and without TLS announces the scheme of the port 
 test("a request with an absolute https: target does not make a node on Deno announce wss:", async () => {
   const cluster = createCluster({ nodeId: "a", secret, nodePort: 8080, logger: silentLogger });
   const routes = flotillaRoutes(cluster, { authenticate: () => null });
-  // Only Deno passes such an object. The other runtimes ignore it.
+  // The second argument imitates `Deno.serve`. On Bun and Node, the routes ignore it.
   await routes.fetch(new Request("https://chat.example.com/ws"), { remoteAddr: { hostname: "192.0.2.1" } });
   expect(cluster.publicUrl ?? "").not.toContain("wss:");
   await cluster.shutdown({ force: true });
