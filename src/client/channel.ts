@@ -25,6 +25,9 @@ const PAUSE_MS = 3_000;
  */
 const PAUSE_MS_MAX = 48_000;
 
+/** Waits as long as the connection lasts. The node always replies, but may be throttling this client. */
+const NO_TIMEOUT: RequestOptions = { timeoutMs: TIMER_MS_MAX };
+
 /** The promise that `subscribe()` returns, and the functions that settle it. */
 interface Wanted {
   readonly promise: Promise<void>;
@@ -48,7 +51,7 @@ interface Events {
   readonly leave: Member;
   readonly subscribed: { readonly recovered: boolean };
   readonly removed: FlotillaError;
-  /** Internal event: some `join` and `leave` events may never arrive, for example after a reconnect. */
+  /** Internal event: see `gap()`. */
   readonly gap: null;
 }
 
@@ -135,10 +138,7 @@ export class Channel implements ClientChannel {
   }
 
   #leave(): Promise<unknown> {
-    return this.#ask(TOPIC.unsubscribe, this.name, {}, true).then(
-      () => this.#events.emit("gap", null),
-      () => {},
-    );
+    return this.#ask(TOPIC.unsubscribe, this.name, NO_TIMEOUT, true).then(() => this.gap(), () => {});
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
@@ -177,9 +177,14 @@ export class Channel implements ClientChannel {
     };
   }
 
+  /** Must be called when the node may have dropped `join` and `leave` events that would have come next. */
+  gap(): void {
+    this.#events.emit("gap", null);
+  }
+
   /** Must be called for each new connection. */
   connected(): void {
-    this.#events.emit("gap", null);
+    this.gap();
     void this.#enter();
   }
 
@@ -197,8 +202,7 @@ export class Channel implements ClientChannel {
     const number = ++this.#lastNumber;
     this.#inFlight++;
     try {
-      // Waits as long as the connection lasts. The node always replies, but may be throttling this client.
-      await this.#ask(TOPIC.subscribe, request, { timeoutMs: TIMER_MS_MAX }, true);
+      await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, true);
       // Ignores this reply if a newer request has failed, because that failure has unsubscribed the client.
       if (this.#wanted !== wanted || number < this.#lastFailed) return;
       wanted.resolve();
@@ -228,7 +232,7 @@ export class Channel implements ClientChannel {
 
   /** Must be called when the client may have missed publications although it stayed connected. */
   missed(): void {
-    this.#events.emit("gap", null);
+    this.gap();
     this.#mayHaveMissed();
   }
 
@@ -241,6 +245,7 @@ export class Channel implements ClientChannel {
   }
 
   #enterLater(backoff: Backoff): void {
+    this.gap();
     this.#pause?.cancel();
     this.#isSubscribing = true;
     this.#pause = this.#settings.clock.timer(Math.ceil(backoff.next()), () => void this.#enter());
@@ -263,10 +268,9 @@ export class Channel implements ClientChannel {
       this.#lastChange = this.#lastChange.next = change;
       this.#events.emit(frame.event, frame.member);
     } else if (frame.kind === "skipped") {
-      this.#events.emit("gap", null);
+      this.gap();
       this.#reloads.skipped();
     } else {
-      this.#events.emit("gap", null);
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
@@ -281,6 +285,7 @@ export class Channel implements ClientChannel {
   }
 
   #end(error: FlotillaError): void {
+    this.gap();
     this.#reloads.cancel();
     this.#pause?.cancel();
     this.#wanted?.reject(error);

@@ -315,6 +315,9 @@ export class Client implements FlotillaClient {
       missed: () => {
         for (const channel of this.#channels.values()) channel.missed();
       },
+      leaving: () => {
+        for (const channel of this.#channels.values()) channel.gap();
+      },
       ended: (close) => this.#lost(connection, close),
     });
   }

@@ -9,8 +9,8 @@ import type { ServerConnection } from "./server_connection.ts";
 const TIMEOUT_MS_DEFAULT = 10_000;
 /**
  * Ordinary requests are refused once this many requests are pending. `isOnce` requests are accepted until
- * twice as many are pending, so that the client can still resubscribe. Requests to unsubscribe are limited only
- * by their timeout. If one were refused, the client would stay in the channel without knowing it.
+ * twice as many are pending, so that the client can still resubscribe. Requests to unsubscribe are never
+ * refused, because the client would stay in the channel without knowing it.
  */
 const REQUESTS_MAX = 10_000;
 

@@ -37,6 +37,8 @@ export interface ConnectionEvents {
   channel(frame: ChannelFrame): void;
   /** The client may have missed publications in its channels. */
   missed(): void;
+  /** The node has said goodbye. It sends nothing but replies from now on. */
+  leaving(): void;
   /** Called once, when the connection has ended. No other event follows. */
   ended(close: ClientClose): void;
 }
@@ -255,6 +257,7 @@ export class ServerConnection implements StreamFeedback {
       case "long":
         return this.#watch.heard(frame.bytes);
       case "goodbye":
+        this.#events?.leaving();
         return this.#leave(frame.redirect);
       case "publication":
       case "removed":

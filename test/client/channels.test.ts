@@ -383,23 +383,58 @@ describe("a `skipped` frame", () => {
   });
 });
 
-test.each(["unsubscribe()", "a `removed` frame"])(
-  "members() ignores presence events from before %s",
-  async (end) => {
+describe("members() ignores a `join` whose `leave` the node may have dropped", () => {
+  const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+  const join = encodePresence("room", "join", ann);
+
+  /** Returns a client that has subscribed to `room` with its first request. */
+  async function subscriber() {
     const { client, socket } = await connected();
     const room = client.channel("room");
-    const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
-    const left = room.unsubscribe();
+    await Promise.all([room.subscribe(), accept(() => socket)]);
+    return { client, socket, room };
+  }
+
+  test.each([
+    ["missed", encodeMissed()],
+    ["skipped", encodeSkipped("room")],
+    ["removed", encodeRemoved("room")],
+    ["goodbye", encodeGoodbye(null)],
+  ])("if a `%s` frame follows", async (_kind, frame) => {
+    const { client, socket, room } = await subscriber();
     const members = room.members();
-    socket.say(encodePresence("room", "join", ann));
-    // The node has dropped Ann's `leave`.
-    socket.say(end === "unsubscribe()" ? encodeReply(1, "") : encodeRemoved("room"));
-    socket.say(encodeReply(2, "[]"));
+    for (const each of [join, frame, encodeReply(2, "[]")]) socket.say(each);
     expect(await members).toEqual([]);
     client.close();
-    await left;
-  },
-);
+  });
+
+  test("if the reply to unsubscribe() follows, however late", async () => {
+    const clock = new SimClock();
+    const node = new FakeNode();
+    await using client = await node.connect({ clock });
+    const room = client.channel("room");
+    void room.unsubscribe();
+    await clock.advance(15_000);
+    const members = room.members();
+    for (const each of [join, encodeReply(1, ""), encodeReply(2, "[]")]) node.sockets[0]?.say(each);
+    await clock.advance(1);
+    expect(await members).toEqual([]);
+  });
+
+  test.each(["unauthorized", "handler-failed"] as const)(
+    "if a subscribe request fails with `%s`",
+    async (code) => {
+      const { client, socket, room } = await subscriber();
+      // The first listener causes another subscribe request.
+      room.on("join", () => {});
+      const members = room.members();
+      const refusal = encodeReply(2, new FlotillaError(code, "no"));
+      for (const each of [join, refusal, encodeReply(3, "[]")]) socket.say(each);
+      expect(await members).toEqual([]);
+      client.close();
+    },
+  );
+});
 
 test("after a reconnect, a `missed` frame causes no `subscribed` event until the client has resubscribed", async () => {
   const clock = new SimClock();
@@ -516,21 +551,6 @@ test("members() ignores presence events from before a reconnect", async () => {
   expect(await members).toEqual([ann]);
   client.close();
 });
-
-test.each(["missed", "skipped"])(
-  "members() ignores presence events from before a `%s` frame",
-  async (kind) => {
-    const { client, socket } = await connected();
-    const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
-    const members = client.channel("room").members();
-    socket.say(encodePresence("room", "join", ann));
-    // The node has dropped Ann's `leave`.
-    socket.say(kind === "missed" ? encodeMissed() : encodeSkipped("room"));
-    socket.say(encodeReply(1, "[]"));
-    expect(await members).toEqual([]);
-    client.close();
-  },
-);
 
 test("a list from members() omits somebody who left just before a reconnect", async () => {
   const clock = new SimClock();
