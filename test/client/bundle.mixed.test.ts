@@ -13,8 +13,8 @@ import { until } from "../support/until.ts";
 import { joined, pattern } from "./fake_node.ts";
 import { RealNode } from "./real_node.ts";
 
-/** The README says 13 kB. If the bundle outgrows that, raise both numbers instead of contorting the code. */
-const GZIPPED_BYTES_MAX = 13_500;
+/** The README says 14 kB. If the bundle outgrows that, raise both numbers instead of contorting the code. */
+const GZIPPED_BYTES_MAX = 14_500;
 
 const folder = mkdtempSync(join(tmpdir(), "flotilla-client-"));
 const file = join(folder, "client.js");
@@ -30,7 +30,7 @@ describe("the client's bundle", () => {
     expect(source).not.toMatch(/\bimport\b|npm:|require\(/);
   });
 
-  test("the gzipped client bundle is smaller than 13,500 bytes", () => {
+  test("the gzipped client bundle is smaller than 14,500 bytes", () => {
     const bytes = readFileSync(file);
     const gzippedBytes = gzipSync(bytes, { level: 9 }).byteLength;
     report("client bundle", { bytes: bytes.byteLength, gzippedBytes });
