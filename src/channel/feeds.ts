@@ -166,7 +166,9 @@ export class Feeds {
     feed.end = next;
     this.#nodeOffset += bytes;
     if (next.offset % LAG_BYTES_MAX < bytes) {
-      for (const watcher of feed.watchers.values()) if (lagOf(watcher) > LAG_BYTES_MAX) dropEvents(watcher);
+      for (const watcher of feed.watchers.values()) {
+        if (lagOf(watcher) > LAG_BYTES_MAX) dropEvents(watcher.client, [watcher]);
+      }
     }
     if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) this.#limitNodeLag();
     if (feed.upToDate.size === 0) return;
@@ -279,11 +281,10 @@ export class Feeds {
     const watchers = feeds.flatMap((feed) => [...feed.watchers.values()].filter((each) => lagOf(each) > 0));
     // Ranks clients by their total lag. Otherwise, a client with many small backlogs would keep them, while others
     // lose theirs.
-    const lags = new Map<Client, number>();
-    for (const each of watchers) lags.set(each.client, (lags.get(each.client) ?? 0) + lagOf(each));
+    const byClient = Map.groupBy(watchers, ({ client }) => client);
     for (let lagBytesMax = 2 * LAG_BYTES_MAX; !fits(); lagBytesMax /= 2) {
-      for (const each of watchers) {
-        if (lagOf(each) > 0 && (lags.get(each.client) ?? 0) > lagBytesMax) dropEvents(each);
+      for (const [client, own] of byClient) {
+        if (own.reduce((sum, each) => sum + lagOf(each), 0) > lagBytesMax) dropEvents(client, own);
       }
     }
   }
@@ -302,11 +303,10 @@ function lagOf({ feed, position }: Watcher): number {
 }
 
 /**
- * Drops a watcher's pending events. Also drops those of its client's paused watchers, because the `missed` frame
- * makes the client reload all its channels.
+ * Drops the pending events of some of a client's watchers. Also drops those of its paused watchers, because the
+ * `missed` frame makes the client reload all its channels.
  */
-function dropEvents(watcher: Watcher): void {
-  const { client } = watcher;
-  for (const each of [watcher, ...client.paused ?? []]) each.position = each.feed.end;
+function dropEvents(client: Client, watchers: readonly Watcher[]): void {
+  for (const each of [...watchers, ...client.paused ?? []]) each.position = each.feed.end;
   client.hasMissed = true;
 }
