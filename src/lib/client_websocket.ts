@@ -12,7 +12,7 @@
  */
 import { FlotillaError } from "./errors.ts";
 import { orFromNpm } from "./npm_package.ts";
-import { isServerRuntime } from "./runtime.ts";
+import { isPermitted, isServerRuntime } from "./runtime.ts";
 import type { StandardWebSocket } from "./standard_socket.ts";
 import type { Certificate } from "./tls_node.ts";
 
@@ -59,11 +59,7 @@ interface WsModule {
 }
 
 interface RuntimeGlobals {
-  readonly Deno?: {
-    readonly permissions: {
-      querySync(wanted: { name: "env"; variable: string }): { readonly state: string };
-    };
-  };
+  readonly Deno?: object;
   readonly Bun?: object;
 }
 
@@ -86,8 +82,7 @@ let loading: Promise<WsModule | undefined> | undefined;
 /** Loads the ws package. Returns undefined if it is not installed or cannot be used. */
 async function loadWs(): Promise<WsModule | undefined> {
   if (bun !== undefined || !isServerRuntime()) return undefined;
-  const state = deno?.permissions.querySync({ name: "env", variable: VARIABLE_READ }).state ?? "granted";
-  if (state !== "granted") return undefined;
+  if (!isPermitted({ name: "env", variable: VARIABLE_READ })) return undefined;
   return await import("ws").catch(orFromNpm<WsModule>("ws@8.23.0")).catch(() => undefined);
 }
 

@@ -1,4 +1,4 @@
-import { isServerRuntime } from "./runtime.ts";
+import { isPermitted, isServerRuntime } from "./runtime.ts";
 
 /**
  * Waits until a DNS server answers a query for `host`, without occupying a thread. Call this before the
@@ -24,20 +24,8 @@ export async function awaitDns(host: string, signal: AbortSignal): Promise<void>
  * `awaitDns`, and also if `host` has no address.
  */
 export async function addressesOf(host: string, signal: AbortSignal): Promise<readonly string[]> {
-  if (!isServerRuntime() || !isPermitted(host)) return [];
+  if (!isServerRuntime() || !isPermitted({ name: "net", host })) return [];
   await awaitDns(host, signal);
   const { lookUp } = await import("./dns_node.ts");
-  return (await lookUp(host)).filter(isPermitted);
-}
-
-interface DenoGlobal {
-  readonly Deno?: {
-    readonly permissions: { querySync(wanted: { name: "net"; host: string }): { readonly state: string } };
-  };
-}
-
-/** Whether this process may reach `host`. Without the permission, Deno would stop the process to ask the user. */
-function isPermitted(host: string): boolean {
-  const state = (globalThis as DenoGlobal).Deno?.permissions.querySync({ name: "net", host }).state;
-  return state === undefined || state === "granted";
+  return (await lookUp(host)).filter((address) => isPermitted({ name: "net", host: address }));
 }

@@ -1,11 +1,6 @@
+import { isPermitted } from "./runtime.ts";
+
 interface RuntimeGlobals {
-  readonly Deno?: {
-    readonly permissions: {
-      querySync(
-        wanted: { readonly name: "sys"; readonly kind: "systemMemoryInfo" },
-      ): { readonly state: string };
-    };
-  };
   readonly process?: {
     readonly memoryUsage?: { rss(): number };
     constrainedMemory?(): number;
@@ -21,10 +16,8 @@ const ASSUMED_BYTES = 1_073_741_824;
 
 /** Returns the memory available to this process: the machine's total, or the container's limit. */
 export function memoryBytes(): number {
-  const { Deno: deno, process: node } = globalThis as RuntimeGlobals;
-  const permission = deno?.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });
-  // Without `--allow-sys`, calling `totalmem()` could make Deno pause the process to ask for permission.
-  if (permission !== undefined && permission.state !== "granted") return ASSUMED_BYTES;
+  if (!isPermitted({ name: "sys", kind: "systemMemoryInfo" })) return ASSUMED_BYTES;
+  const { process: node } = globalThis as RuntimeGlobals;
   const totalBytes = node?.getBuiltinModule?.("node:os")?.totalmem();
   if (totalBytes === undefined) return ASSUMED_BYTES;
   return Math.min(totalBytes, node?.constrainedMemory?.() || Infinity);

@@ -1,5 +1,14 @@
+type Permission =
+  | { readonly name: "read" | "write" | "net" | "env" | "sys" | "run" | "ffi" }
+  | { readonly name: "net"; readonly host: string }
+  | { readonly name: "env"; readonly variable: string }
+  | { readonly name: "sys"; readonly kind: "systemMemoryInfo" };
+
 interface RuntimeGlobals {
-  readonly Deno?: { readonly version?: { readonly deno?: string } };
+  readonly Deno?: {
+    readonly version?: { readonly deno?: string };
+    readonly permissions?: { querySync(permission: Permission): { readonly state: string } };
+  };
   readonly Bun?: { readonly version?: string };
   readonly process?: { readonly versions?: { readonly node?: string } };
   readonly navigator?: { readonly userAgent?: string };
@@ -14,6 +23,15 @@ export function isServerRuntime(): boolean {
   if (deno !== undefined || bun !== undefined) return true;
   // Cloudflare Workers in their Node compatibility mode also report a version of Node.
   return node?.versions?.node !== undefined && navigator?.userAgent !== "Cloudflare-Workers";
+}
+
+/**
+ * Whether this process has one of Deno's permissions. Always true on other runtimes. Check this before optional work:
+ * without the permission, Deno would pause the whole process to ask the user.
+ */
+export function isPermitted(permission: Permission): boolean {
+  const status = (globalThis as RuntimeGlobals).Deno?.permissions?.querySync(permission);
+  return status === undefined || status.state === "granted";
 }
 
 /**

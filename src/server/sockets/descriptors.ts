@@ -3,6 +3,7 @@
  * of them may crash, stop accepting connections, or spin at 100% CPU.
  */
 import { closeSync, openSync, readdirSync, readFileSync } from "node:fs";
+import { isPermitted } from "../../lib/runtime.ts";
 
 /** At least this many descriptors are left for files and for connections to other nodes. */
 const OTHERS_MIN = 16;
@@ -36,7 +37,7 @@ export function findRoom(): Room {
  * from `/proc`, which requires Linux and, on Deno, `--allow-all`.
  */
 function freeDescriptors(): number {
-  if ("Deno" in globalThis && !mayReadAnything()) return Infinity;
+  if (!mayReadAnything()) return Infinity;
   try {
     const [, limit] = /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8")) ?? [];
     return limit === undefined ? Infinity : Number(limit) - readdirSync("/proc/self/fd").length;
@@ -46,12 +47,12 @@ function freeDescriptors(): number {
 }
 
 /**
- * Whether Deno runs with `--allow-all`. Without that flag, reading the file descriptor limit could block the
+ * False if Deno runs without `--allow-all`. Without that flag, reading the file descriptor limit could block the
  * process with a permission prompt.
  */
 function mayReadAnything(): boolean {
   const names = ["read", "write", "net", "env", "sys", "run", "ffi"] as const;
-  return names.every((name) => Deno.permissions.querySync({ name }).state === "granted");
+  return names.every((name) => isPermitted({ name }));
 }
 
 /** Whether the process could open `count` more descriptors now. */

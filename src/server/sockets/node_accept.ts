@@ -5,6 +5,7 @@
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { every, type Timer } from "../../lib/clock.ts";
+import { isPermitted } from "../../lib/runtime.ts";
 import { hostAndPort, localAddress } from "../address.ts";
 import type { ListenSettings } from "../contract.ts";
 
@@ -105,8 +106,7 @@ function watchSilence(
   { hostname, clock, logger }: ListenSettings,
 ): Timer | undefined {
   const host = localAddress(hostname);
-  const { state } = Deno.permissions.querySync({ name: "net", host: hostAndPort(host, port) });
-  if (state !== "granted") return undefined;
+  if (!isPermitted({ name: "net", host: hostAndPort(host, port) })) return undefined;
   let isSilent = false;
   /**
    * The timeout for a test connection to the listener. When it expires, the listener is reopened. Undefined
