@@ -193,7 +193,10 @@ export interface PublicationHead extends PublicationId {
 
 /** The result of sending one message to many connections. */
 export interface Published {
-  /** The number of connections for which the message was written to the socket or queued. */
+  /**
+   * The number of connections for which the message was written to the socket or queued. A client that is moving to
+   * another node can briefly have two connections, and then counts twice.
+   */
   readonly connections: number;
   /**
    * The number of nodes that did not confirm delivery to all their recipients, because they timed out or
