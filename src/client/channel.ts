@@ -4,7 +4,6 @@ import {
   type MessageInfo,
   personOf,
   type Published,
-  type ToClient,
   TOPIC,
 } from "../client_protocol.ts";
 import { Backoff } from "../lib/backoff.ts";
@@ -16,6 +15,8 @@ import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { checkData } from "./checks.ts";
 import type { ClientChannel, ClientSettings, RequestOptions } from "./contract.ts";
 import { Reloads } from "./reloads.ts";
+import type { Handling } from "./requests.ts";
+import type { ChannelFrame } from "./server_connection.ts";
 
 /** The average pause before the first retry of a subscription for which the server's handler failed, in ms. */
 const PAUSE_MS = 3_000;
@@ -55,18 +56,12 @@ interface Events {
   readonly gap: null;
 }
 
-/** A frame from the node about one channel. */
-export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" | "skipped" }>;
-
-/**
- * Sends a request to the node. If `isOnce` is true, the request is not retried after a reconnect, and fails
- * if the client is not connected.
- */
+/** Sends a request to the node. With `isOnce`, the request fails if the client is not connected. */
 export type Ask = (
   topic: number,
   data: string | Bytes,
   options?: RequestOptions,
-  isOnce?: boolean,
+  handling?: Handling,
 ) => Promise<string | Bytes>;
 
 const refuseName: Ask = () =>
@@ -138,7 +133,8 @@ export class Channel implements ClientChannel {
   }
 
   #leave(): Promise<unknown> {
-    return this.#ask(TOPIC.unsubscribe, this.name, NO_TIMEOUT, true).then(() => this.gap(), () => {});
+    const onReply = (): void => this.gap();
+    return this.#ask(TOPIC.unsubscribe, this.name, NO_TIMEOUT, { isOnce: true, onReply }).catch(() => {});
   }
 
   async publish(data: string | Uint8Array, options?: RequestOptions): Promise<Published> {
@@ -151,9 +147,14 @@ export class Channel implements ClientChannel {
     let start = this.#lastChange;
     // Events from before a gap are ignored. A lost event may have undone them, and the list would already show that.
     const stopSkipping = this.#events.on("gap", () => start = this.#lastChange);
-    const asked = this.#ask(TOPIC.members, this.name, options);
-    this.#reloads.asked(asked);
-    const listed: Member[] = JSON.parse(await asked.finally(stopSkipping) as string);
+    const endLoading = this.#reloads.asked();
+    const onReply = (): void => {
+      stopSkipping();
+      endLoading();
+    };
+    // `finally` covers a request with an invalid name or options, which is never made.
+    const asked = this.#ask(TOPIC.members, this.name, options, { onReply }).finally(onReply);
+    const listed: Member[] = JSON.parse(await asked as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
     // Otherwise, the application could get a `join` event, and then an older list without that member.
     await sleep(this.#settings.clock, 0);
@@ -184,8 +185,13 @@ export class Channel implements ClientChannel {
 
   /** Must be called for each new connection. */
   connected(): void {
-    this.gap();
     void this.#enter();
+  }
+
+  /** Must be called when a connection has ended. */
+  disconnected(): void {
+    this.gap();
+    this.#reloads.cancel();
   }
 
   /**
@@ -202,7 +208,13 @@ export class Channel implements ClientChannel {
     const number = ++this.#lastNumber;
     this.#inFlight++;
     try {
-      await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, true);
+      await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, {
+        isOnce: true,
+        // A refusal also ends an existing subscription.
+        onReply: (reply) => {
+          if (reply instanceof FlotillaError) this.gap();
+        },
+      });
       // Ignores this reply if a newer request has failed, because that failure has unsubscribed the client.
       if (this.#wanted !== wanted || number < this.#lastFailed) return;
       wanted.resolve();
@@ -245,7 +257,6 @@ export class Channel implements ClientChannel {
   }
 
   #enterLater(backoff: Backoff): void {
-    this.gap();
     this.#pause?.cancel();
     this.#isSubscribing = true;
     this.#pause = this.#settings.clock.timer(Math.ceil(backoff.next()), () => void this.#enter());
@@ -271,6 +282,7 @@ export class Channel implements ClientChannel {
       this.gap();
       this.#reloads.skipped();
     } else {
+      this.gap();
       // Unsubscribes, because a pending subscribe request could put the client back into the channel.
       if (this.#inFlight > 0) void this.#leave();
       this.#removed(new FlotillaError("unauthorized", "the server has ended the subscription"));
@@ -285,7 +297,6 @@ export class Channel implements ClientChannel {
   }
 
   #end(error: FlotillaError): void {
-    this.gap();
     this.#reloads.cancel();
     this.#pause?.cancel();
     this.#wanted?.reject(error);

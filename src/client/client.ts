@@ -6,7 +6,7 @@ import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { afterClose } from "./after_close.ts";
-import { Channel, type ChannelFrame } from "./channel.ts";
+import { Channel } from "./channel.ts";
 import { checkData } from "./checks.ts";
 import type {
   ClientClose,
@@ -18,10 +18,10 @@ import type {
 } from "./contract.ts";
 import { closeOf, type Dialler } from "./dialler.ts";
 import { isReachable, onNetworkChange } from "./network.ts";
-import { Requests } from "./requests.ts";
+import { type Handling, Requests } from "./requests.ts";
 import { SeenPublications } from "./seen_publications.ts";
 import { type Send, SendQueue } from "./send_queue.ts";
-import type { ServerConnection } from "./server_connection.ts";
+import type { ChannelFrame, ServerConnection } from "./server_connection.ts";
 
 /**
  * When the client has connected for the first time, it holds back events for this many milliseconds, so that
@@ -184,9 +184,14 @@ export class Client implements FlotillaClient {
     return this.#settings.reconnect && this.#unsent.add(data, send);
   }
 
-  #ask(topic: number, data: string | Uint8Array, options: RequestOptions): Promise<string | Bytes> {
+  #ask(
+    topic: number,
+    data: string | Uint8Array,
+    options: RequestOptions,
+    handling?: Handling,
+  ): Promise<string | Bytes> {
     const copy = typeof data === "string" ? data : new Uint8Array(data);
-    return this.#requests.ask(topic, copy, options, (send) => this.#post(copy, send));
+    return this.#requests.ask(topic, copy, options, (send) => this.#post(copy, send), handling);
   }
 
   /** See `Ask`. */
@@ -194,11 +199,13 @@ export class Client implements FlotillaClient {
     topic: number,
     data: string | Bytes,
     options: RequestOptions = {},
-    isOnce = false,
+    handling: Handling = {},
   ): Promise<string | Bytes> {
-    if (!isOnce || this.#ended) return this.#ask(topic, data, options);
+    if (!handling.isOnce || this.#ended) {
+      return this.#ask(topic, data, options, { ...handling, isOnce: false });
+    }
     const send = (each: Send): boolean => this.#connection !== undefined && each(this.#connection);
-    return this.#requests.ask(topic, data, options, send, true);
+    return this.#requests.ask(topic, data, options, send, handling);
   }
 
   #answer(topic: number, data: string | Bytes): Promise<string | Uint8Array | FlotillaError> {
@@ -225,7 +232,7 @@ export class Client implements FlotillaClient {
         "",
         { timeoutMs: TIMER_MS_MAX },
         (send) => send(connection),
-        true,
+        { isOnce: true },
       ).catch(() => {});
     // `#frozen()` is not called until the first `onConnect` has finished.
     const unsubscribe = onNetworkChange(() => {}, () => connection.drop(FROZEN));
@@ -269,7 +276,8 @@ export class Client implements FlotillaClient {
       },
       request: async (data, options = {}) => {
         checkData("make a request", data);
-        return await this.#requests.ask(TOPIC.application, data, options, (send) => send(connection), true);
+        const post = (send: Send): boolean => send(connection);
+        return await this.#requests.ask(TOPIC.application, data, options, post, { isOnce: true });
       },
     };
     await new Promise<void>((resolve, reject) => {
@@ -333,6 +341,7 @@ export class Client implements FlotillaClient {
   #lost(connection: ServerConnection, close: ClientClose): void {
     this.#connection = undefined;
     this.#requests.end(connection);
+    for (const channel of this.#channels.values()) channel.disconnected();
     const isReplacing = this.#isReplacing;
     this.#isReplacing = false;
     const mayReconnect = !connection.closedHere && !this.#ended && (this.#settings.reconnect || isReplacing);

@@ -37,29 +37,25 @@ export class Reloads {
     this.#isEmitting = false;
   }
 
-  /** Must be called for each request for a member list. */
-  asked(reply: Promise<unknown>): void {
-    if (!this.#isEmitting) return;
+  /** Must be called for each request for a member list. Returns a function to call when the reply arrives. */
+  asked(): () => void {
+    if (!this.#isEmitting) return () => {};
     const latest = this.#latest;
     latest.isLoading = true;
-    const end = (): void => void (latest.isLoading = false);
-    reply.then(end, end);
+    return () => void (latest.isLoading = false);
   }
 
   /** Schedules a reload. Does nothing if a reload is in progress, because its list replaces the skipped events. */
   skipped(): void {
-    // In a microtask, `isLoading` reflects exactly the replies that came before this frame.
-    queueMicrotask(() => {
-      if (this.#latest.isLoading || this.#timer !== undefined) return;
-      const waitMs = this.#nextAt - this.#clock.now();
-      if (waitMs < -PAUSE_MS_MAX) this.#backoff.reset();
-      this.#timer = this.#clock.timer(Math.max(Math.ceil(waitMs), 0), () => {
-        this.#timer = undefined;
-        this.#nextAt = this.#clock.now() + this.#backoff.next();
-        this.#reload();
-      });
-      this.#timer.unref?.();
+    if (this.#latest.isLoading || this.#timer !== undefined) return;
+    const waitMs = this.#nextAt - this.#clock.now();
+    if (waitMs < -PAUSE_MS_MAX) this.#backoff.reset();
+    this.#timer = this.#clock.timer(Math.max(Math.ceil(waitMs), 0), () => {
+      this.#timer = undefined;
+      this.#nextAt = this.#clock.now() + this.#backoff.next();
+      this.#reload();
     });
+    this.#timer.unref?.();
   }
 
   cancel(): void {

@@ -14,6 +14,17 @@ const TIMEOUT_MS_DEFAULT = 10_000;
  */
 const REQUESTS_MAX = 10_000;
 
+/** The options of a request that only the SDK itself sets. */
+export interface Handling {
+  /** If true, the request is not repeated on another connection. */
+  readonly isOnce?: boolean;
+  /**
+   * Called with the reply or the error, before the client handles the next frame. The promise's callbacks may run
+   * later, because Node delivers several frames without running microtasks in between.
+   */
+  readonly onReply?: (reply: ReplyData) => void;
+}
+
 interface Pending {
   readonly settle: (data: ReplyData) => void;
   /** Sends the request. Returns false if the connection is not open. */
@@ -46,7 +57,7 @@ export class Requests {
     data: string | Uint8Array,
     options: RequestOptions,
     post: (send: Pending["send"]) => boolean,
-    isOnce = false,
+    { isOnce = false, onReply }: Handling = {},
   ): Promise<string | Bytes> {
     return new Promise((resolve, reject) => {
       checkRequestOptions(options);
@@ -58,6 +69,7 @@ export class Requests {
         this.#unsent.remove(pending.send);
         timer.cancel();
         signal?.removeEventListener("abort", abort);
+        onReply?.(reply);
         if (reply instanceof FlotillaError) reject(reply);
         else resolve(reply);
         pending.connection?.leaveIfDone();

@@ -16,7 +16,6 @@ import { type Bytes, utf8 } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
 import type { Socket } from "../lib/socket.ts";
-import type { ChannelFrame } from "./channel.ts";
 import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts";
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
@@ -26,6 +25,9 @@ const LEFT: ClientClose = { code: CLOSE.leaving, reason: "the node is shutting d
 
 /** The first message that a node sends to a client. */
 export type Hello = Extract<ToClient, { kind: "hello" }>;
+
+/** A frame from the node about one channel. */
+export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" | "skipped" }>;
 
 /** Handlers for a connection's events. They must not throw. */
 export interface ConnectionEvents {

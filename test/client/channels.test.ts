@@ -22,7 +22,7 @@ import { systemRandom } from "../../src/lib/random.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
-import { connected, FakeNode, type FakeSocket } from "./fake_node.ts";
+import { connected, FakeNode, type FakeSocket, welcome } from "./fake_node.ts";
 
 function subscriptions(socket: FakeSocket | undefined): RequestFrame[] {
   return (socket?.frames ?? []).filter((frame): frame is RequestFrame =>
@@ -324,8 +324,9 @@ describe("a `skipped` frame", () => {
   /** Returns a subscribed client, whose `subscribed` listener calls `members()` `loads` times. */
   async function watching(loads: number) {
     const clock = new SimClock();
-    const node = new FakeNode();
-    const client = await node.connect({ clock });
+    // The node accepts only the first connection.
+    const node: FakeNode = new FakeNode((socket) => void (node.sockets.length === 1 && welcome(socket)));
+    const client = await node.connect({ clock, reconnect: true });
     await clock.advance(1);
     const socket = node.sockets[0] as FakeSocket;
     const room = client.channel("room");
@@ -359,6 +360,18 @@ describe("a `skipped` frame", () => {
     it.room.members().catch(() => {});
     it.socket.say(encodeSkipped("room"));
     await it.clock.advance(1);
+    expect(it.times).toHaveLength(2);
+  });
+
+  test("causes no `subscribed` event once the connection is lost", async () => {
+    using it = await watching(0);
+    for (let count = 0; count < 2; count++) {
+      it.socket.say(encodeSkipped("room"));
+      await it.clock.advance(1);
+    }
+    // The second reload is still waiting.
+    it.socket.lose(1006);
+    await it.clock.advance(10_000);
     expect(it.times).toHaveLength(2);
   });
 
@@ -502,6 +515,23 @@ test.each([1, 2, 3, 4])(
     client.close();
   },
 );
+
+test.each([
+  ["the reply to unsubscribe() comes just before", [encodeReply(1, "")], []],
+  ["a `goodbye` comes just after", [], [encodeGoodbye(null)]],
+])("members() applies a `join` that follows its reply, even if %s them", async (_case, before, after) => {
+  const { client, socket } = await connected();
+  const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+  const room = client.channel("room");
+  void room.unsubscribe();
+  const members = room.members();
+  // Node delivers all frames of a TCP chunk without running microtasks in between.
+  for (const frame of [...before, encodeReply(2, "[]"), encodePresence("room", "join", ann), ...after]) {
+    socket.say(frame);
+  }
+  expect(await members).toEqual([ann]);
+  client.close();
+});
 
 test("pending calls of members() do not each process every presence event", async () => {
   const { client, socket } = await connected();
