@@ -140,10 +140,12 @@ export class AddressBook {
     if (lookup.signal.aborted) return;
     if (found === null) {
       const since = failingSince ?? clock.now();
+      // Gives up if a peer was already connected when the lookup failed, because peers send the addresses of the
+      // other nodes. If the peer connects only now, the DNS may be back, and that peer may be new too.
+      const wasAlone = this.#dialling.isAlone();
       const timer = clock.timer(LOOKUP_PAUSE_MS, () => {
         this.#lookups.delete(lookup);
-        // Stops retrying once a peer is connected, because that peer sends the addresses of the other nodes.
-        if (this.#dialling.isAlone() && clock.now() < since + JOIN_MS_MAX) void this.#probe(origin, since);
+        if (wasAlone && clock.now() < since + JOIN_MS_MAX) void this.#probe(origin, since);
       });
       return lookup.signal.addEventListener("abort", () => timer.cancel());
     }
