@@ -170,6 +170,19 @@ describe("WsTransport", () => {
     },
   );
 
+  test("a new node repeats a failed lookup although the name has since led to another new node", async () => {
+    const cluster = new WsCluster();
+    await cluster.node("old");
+    const other = await cluster.node("other");
+    cluster.share("all", [other.transport]);
+    let lookups = 0;
+    const addressesOf = () =>
+      lookups++ === 0 ? Promise.reject({ code: "EAI_AGAIN" }) : Promise.resolve(["other", "old"]);
+    const node = await cluster.node("new", [{ url: origin("all") }], { addressesOf });
+    await cluster.clock.runUntil(() => !node.transport.isDiscovering, 2_000);
+    expect([node.joined("other"), node.joined("old")]).toEqual([true, true]);
+  });
+
   test("a new node that has met a running node does not wait for the lookup of another name", async () => {
     const cluster = new WsCluster();
     await cluster.node("old");
