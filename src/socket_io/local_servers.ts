@@ -17,12 +17,6 @@ const REQUEST = "socket.io";
  */
 export const BATCH_BYTES_MAX = 1_048_576;
 /**
- * Each `BUSY_REQUESTS` requests in flight delay the next batch by 1 ms, so that it collects more messages. Without
- * this delay, an `await` after every `emit()` would cause one request per event and exceed the node's request limit.
- * With it, steady traffic to a paused node takes 45 seconds to reach that limit.
- */
-const BUSY_REQUESTS = 1_000;
-/**
  * The timeout for a message to another node. It rarely expires, because the cluster usually detects a lost
  * node much earlier.
  */
@@ -225,8 +219,13 @@ export class LocalServers<Message> {
     void delivery.then(() => this.#deliveries.delete(delivery));
   }
 
+  /**
+   * Lets the batch collect messages for longer while many requests are in flight: 1 ms with 4 of them, and 5 ms with
+   * 100. Otherwise, a busy node would encrypt one request per event and fall further behind. An `await` after every
+   * `emit()` would also exceed the node's request limit.
+   */
   #flushLater(): void {
-    const delayMs = Math.floor(this.#requestsInFlight / BUSY_REQUESTS);
+    const delayMs = Math.floor(Math.sqrt(this.#requestsInFlight) / 2);
     if (delayMs === 0) queueMicrotask(() => this.#flush());
     else this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
   }

@@ -8,6 +8,7 @@ import { systemRandom } from "../../src/lib/random.ts";
 import { type AdapterCluster, type LocalNamespace, LocalServers } from "../../src/socket_io/local_servers.ts";
 import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 import { codeOf } from "../support/code_of.ts";
+import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 /** Returns a fake cluster that records outgoing batches in `batches` instead of sending them. */
@@ -42,6 +43,25 @@ test("messages that are sent in the same turn of the event loop are batched into
   // A message sent with `ask()` does not overtake earlier ones sent with `tell()`.
   await servers.ask(id, "/", "question", 1_000);
   expect(batches).toEqual([[long, long], ["1", "2"], ["question"]]);
+});
+
+test("messages of different turns share a batch while many requests are unanswered", async () => {
+  const clock = new SimClock();
+  const { cluster, batches } = recorder();
+  const servers = new LocalServers<number>({
+    ...cluster,
+    serving: { ...cluster.serving, clock },
+    requestNodes: (...request) => cluster.requestNodes(...request).then(() => new Promise(() => {})),
+  });
+  const id = servers.join({ namespace: "/", receive: () => undefined });
+  const numbers = Array.from({ length: 1_000 }, (_, number) => number);
+  for (const number of numbers) {
+    servers.tell(id, "/", number);
+    await clock.advance(1);
+  }
+  await clock.advance(10);
+  expect(batches.flat()).toEqual(numbers);
+  expect(batches.length).toBeLessThan(300);
 });
 
 test("a very large message gets its own batch, so that no other message is lost if a node refuses that batch", async () => {
