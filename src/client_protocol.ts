@@ -56,6 +56,7 @@ import {
   fromUtf8,
   getUint32,
   getUint48,
+  isBytes,
   setUint32,
   setUint48,
   utf8,
@@ -339,8 +340,8 @@ export async function replyOf(
     const returned = handler();
     // If the handler returns a Uint8Array, it may reuse the array for the next request. So the array is
     // copied before any `await`.
-    const reply = returned instanceof Uint8Array ? returned : await returned ?? "";
-    if (reply instanceof Uint8Array) return new Uint8Array(reply);
+    const reply = isBytes(returned) ? returned : await returned ?? "";
+    if (isBytes(reply)) return new Uint8Array(reply);
     if (typeof reply === "string") return reply;
     const rule = "its handler must return text or a Uint8Array";
     throw new FlotillaError("invalid-option", `cannot answer a request: ${rule}, not ${shown(reply)}`);

@@ -1,4 +1,5 @@
 /** Checks the values that an application passes. Each check throws `invalid-option` for an invalid value. */
+import { isBytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { RequestOptions } from "./contract.ts";
@@ -23,7 +24,7 @@ export function checkRequestOptions(options: RequestOptions): void {
 }
 
 export function checkData(action: string, data: unknown): asserts data is string | Uint8Array {
-  if (typeof data === "string" || data instanceof Uint8Array) return;
+  if (typeof data === "string" || isBytes(data)) return;
   throw new FlotillaError(
     "invalid-option",
     `cannot ${action}: the data must be text or a Uint8Array, not ${shown(data)}`,

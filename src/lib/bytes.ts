@@ -64,6 +64,20 @@ export function compactBytes(bytes: Bytes): Bytes {
   return bytes.byteLength * 2 < bytes.buffer.byteLength ? new Uint8Array(bytes) : bytes;
 }
 
+/** Like `instanceof Uint8Array`, but also true for an array from another realm, such as an iframe. */
+export function isBytes(value: unknown): value is Uint8Array {
+  return value instanceof Uint8Array || (ArrayBuffer.isView(value) && hasTag(value, "Uint8Array"));
+}
+
+/** Like `instanceof ArrayBuffer`, but also true for a buffer from another realm. */
+export function isArrayBuffer(value: unknown): value is ArrayBuffer {
+  return value instanceof ArrayBuffer || hasTag(value, "ArrayBuffer");
+}
+
+function hasTag(value: unknown, tag: string): boolean {
+  return Object.prototype.toString.call(value) === `[object ${tag}]`;
+}
+
 export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

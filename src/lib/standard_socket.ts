@@ -8,7 +8,7 @@
  * - Clients may send only the close codes 1000 and 3000–4999; Deno and Node throw for others.
  * - There is no `drain` event, so the adapter polls `bufferedAmount`.
  */
-import type { Bytes } from "./bytes.ts";
+import { type Bytes, isArrayBuffer, isBytes } from "./bytes.ts";
 import type { Clock, Timer } from "./clock.ts";
 import { ABNORMAL, CLOSE } from "./close_codes.ts";
 import { cutReason } from "./close_frame.ts";
@@ -169,7 +169,7 @@ class StandardSocket implements Socket {
     if (this.#state !== "open") return;
     const { data } = event;
     if (typeof data === "string") this.#call("message", () => this.#events?.message(data));
-    else if (data instanceof ArrayBuffer || data instanceof Uint8Array) {
+    else if (isArrayBuffer(data) || isBytes(data)) {
       // A runtime that ignores `binaryType` passes a Uint8Array instead of an ArrayBuffer. The array is
       // copied, because its buffer may be shared.
       this.#call("message", () => this.#events?.message(new Uint8Array(data)));
