@@ -127,7 +127,10 @@ export interface Identity {
    * the actions `publish` and `presence` still do.
    */
   readonly channels?: Readonly<Record<string, MemberOptions>>;
-  /** Key-value pairs that describe the client. They are stored on the node that owns the connection. */
+  /**
+   * Key-value pairs that describe the client. They are stored on the node that owns the connection. They keep their
+   * first values when the client renews its credentials, so do not use them for rights that can change.
+   */
   readonly tags?: Readonly<Record<string, string>>;
   /**
    * The time at which the client's credentials expire, in milliseconds since the Unix epoch, for example
@@ -140,7 +143,9 @@ export interface Identity {
    * middleware do not see the updated query, so `authenticate` must verify the credentials itself.
    *
    * The server asks for new credentials at most a minute before the expiry. They wait behind the client's
-   * earlier messages, so a throttled client may still be closed, and then loses its unread messages.
+   * earlier messages, so a throttled client may still be closed, and then loses its unread messages. If the new
+   * credentials expire no later, the server asks again, about a dozen times in all. After each renewal, it checks all
+   * of the client's subscriptions again.
    *
    * `acceptor()` has no `authenticate` and cannot renew credentials. There, the SDK reconnects instead.
    */
