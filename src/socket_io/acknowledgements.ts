@@ -2,7 +2,7 @@ import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
-import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS } from "./local_servers.ts";
+import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS, type LocalServers } from "./local_servers.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** The name of the node-to-node requests that carry acknowledgements. */
@@ -18,6 +18,9 @@ interface Batch {
   bytes: number;
 }
 
+/** Lets acknowledgements wait for earlier events. */
+type Events = Pick<LocalServers<unknown>, "batchSent" | "caughtUp">;
+
 /** The batches for one node. */
 interface Queue {
   readonly budget: ByteBudget;
@@ -31,16 +34,20 @@ interface Queue {
  * Passes the acknowledgements of clients on to the servers that wait for them. At most one batch is in flight to
  * each node, because acknowledgements share the node's request queue with the events. Otherwise, a client could
  * fill that queue, and the events would be dropped.
+ *
+ * An acknowledgement does not overtake the events that its client's server has emitted before.
  */
 export class Acknowledgements {
   readonly #cluster: AdapterCluster;
+  readonly #events: Events;
   /** By the id of the event. */
   readonly #callbacks = new Map<string, (value: unknown, nodeId: string) => void>();
   /** By nodeId. Has no empty queues. */
   readonly #queues = new Map<string, Queue>();
 
-  constructor(cluster: AdapterCluster) {
+  constructor(cluster: AdapterCluster, events: Events) {
     this.#cluster = cluster;
+    this.#events = events;
     cluster.onNodeRequest(REQUEST, (batch, { nodeId }) => this.#receive(batch as Bytes, nodeId));
     cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
   }
@@ -83,6 +90,7 @@ export class Acknowledgements {
 
   async #sendBatch(nodeId: string, queue: Queue, batch: Batch): Promise<void> {
     if (queue.open === batch) queue.open = undefined;
+    await this.#events.batchSent();
     try {
       await this.#cluster.requestNode(nodeId, REQUEST, encodeCbor(batch.acknowledgements), {
         timeoutMs: DELIVERY_MS,
@@ -99,7 +107,8 @@ export class Acknowledgements {
     this.#cluster.serving.logger.warn("acknowledgements for another Socket.IO server were lost", { reason });
   }
 
-  #receive(batch: Bytes, nodeId: string): void {
+  async #receive(batch: Bytes, nodeId: string): Promise<void> {
+    await this.#events.caughtUp();
     const errors: unknown[] = [];
     for (const [eventId, value] of decodeCbor(batch) as Acknowledgement[]) {
       try {

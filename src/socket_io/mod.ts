@@ -39,7 +39,7 @@ export function createAdapter(cluster: AdapterCluster): (namespace: SocketIoName
 
 function factoryFor(cluster: AdapterCluster): (namespace: SocketIoNamespace) => ClusterAdapter {
   const servers = new LocalServers<Message>(cluster);
-  const acknowledgements = new Acknowledgements(cluster);
+  const acknowledgements = new Acknowledgements(cluster, servers);
   // If the application sets the adapter twice, Socket.IO does not close the first one. Two adapters for one
   // namespace would act as two servers.
   const adapters = new WeakMap<SocketIoNamespace, ClusterAdapter>();

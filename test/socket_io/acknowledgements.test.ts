@@ -7,6 +7,8 @@ import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";
 import type { AdapterCluster } from "../../src/socket_io/local_servers.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
+const NO_EVENTS = { batchSent: () => Promise.resolve(), caughtUp: () => Promise.resolve() };
+
 /** Starts the nodes a and b. Node b sends the acknowledgements, and node a expects them. */
 async function twoNodes() {
   const sim = new SimCluster(1);
@@ -24,8 +26,11 @@ async function twoNodes() {
     const failure = failures.shift();
     return failure === undefined ? b.cluster.requestNode(to, topic, data, options) : Promise.reject(failure);
   };
-  const sender = new Acknowledgements({ nodeId, serving, onNodeRequest, requestNode, requestNodes });
-  const receiver = new Acknowledgements(a.cluster);
+  const sender = new Acknowledgements(
+    { nodeId, serving, onNodeRequest, requestNode, requestNodes },
+    NO_EVENTS,
+  );
+  const receiver = new Acknowledgements(a.cluster, NO_EVENTS);
   const received: unknown[] = [];
   const eventId = receiver.expect((value) => void received.push(value));
   const send = (value: unknown, id = eventId): void => sender.send("a", id, value);

@@ -54,6 +54,27 @@ async function three(...options: Parameters<typeof TestServers.three>): ReturnTy
   return servers;
 }
 
+/** Lets server `a` ask a question, and calls `work` on server `b` just before the answer. */
+type Ask = (a: TestServer, b: TestServer, work: () => void) => Promise<unknown>;
+
+const ANSWERERS: [string, Ask][] = [
+  ["a server", (a, b, work) => {
+    b.io.on("sync", (callback: () => void) => {
+      work();
+      callback();
+    });
+    return a.io.serverSideEmitWithAck("sync");
+  }],
+  ["a client", (a, b, work) => {
+    b.socket.on("work", work);
+    b.client.on("sync", (callback: () => void) => {
+      b.client.emit("work");
+      callback();
+    });
+    return a.io.to(b.socket.id).timeout(18_000).emitWithAck("sync");
+  }],
+];
+
 describe("events for clients", () => {
   test("an event reaches the clients of all servers exactly once, with its binary data intact", async () => {
     await using servers = await three();
@@ -542,50 +563,52 @@ describe("events for other servers", () => {
     expect(heard.sort()).toEqual([["b", 1, Buffer.from([2])], ["c", 1, Buffer.from([2])]]);
   });
 
-  test("a busy server handles the earlier events of another server before that server's answer", async () => {
-    await using servers = new TestServers();
-    const [a, b] = [await servers.start("a"), await servers.start("b")];
-    // A joining node holds back its events, but not its answers.
-    await until("node b has joined", () => b.cluster.ready);
-    // Each event uses up the budget of a turn, as a broadcast to many clients does.
-    (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
-    const parts = Array.from({ length: 20 }, (_, number) => number);
-    b.io.on("sync", (callback: () => void) => {
-      for (const part of parts) b.io.serverSideEmit("part", part);
-      callback();
-    });
-    const heard: unknown[] = [];
-    a.io.on("part", (part: number) => void heard.push(part));
-    await a.io.serverSideEmitWithAck("sync");
-    expect(heard).toEqual(parts);
-  });
+  test.each(ANSWERERS)(
+    "a busy server handles the earlier events of another server before the answer of %s",
+    async (_who, ask) => {
+      await using servers = new TestServers();
+      const [a, b] = [await servers.start("a"), await servers.start("b")];
+      // A joining node holds back its events, but not its answers.
+      await until("node b has joined", () => b.cluster.ready);
+      // Each event uses up the budget of a turn, as a broadcast to many clients does.
+      (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
+      const parts = Array.from({ length: 20 }, (_, number) => number);
+      const heard: unknown[] = [];
+      a.io.on("part", (part: number) => void heard.push(part));
+      await ask(a, b, () => {
+        for (const part of parts) b.io.serverSideEmit("part", part);
+      });
+      expect(heard).toEqual(parts);
+    },
+  );
 
-  test("a server that delays its events because of many pending calls sends these events before an answer", async () => {
-    let isSlow = false;
-    const clock: Clock = {
-      ...systemClock,
-      timer: (ms, fire) => systemClock.timer(isSlow ? ms + 30 : ms, fire),
-    };
-    await using servers = new TestServers();
-    const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
-    await until("node b has joined", () => b.cluster.ready);
-    // These calls stay pending, as they do while a third node is silent.
-    const { requestNodes } = b.cluster;
-    Object.assign(b.cluster, { requestNodes: () => new Promise(() => {}) });
-    for (let count = 0; count < 1_000; count++) void b.io.sockets.adapter.serverCount();
-    Object.assign(b.cluster, { requestNodes });
-    b.io.on("sync", (callback: () => void) => {
-      // The timer that would send this event fires late.
-      isSlow = true;
-      b.io.serverSideEmit("part", 1);
-      isSlow = false;
-      callback();
-    });
-    const heard: unknown[] = [];
-    a.io.on("part", (part: number) => void heard.push(part));
-    await a.io.serverSideEmitWithAck("sync");
-    expect(heard).toEqual([1]);
-  });
+  test.each(ANSWERERS)(
+    "a server that delays its events because of many pending calls sends them before the answer of %s",
+    async (_who, ask) => {
+      let isSlow = false;
+      const clock: Clock = {
+        ...systemClock,
+        timer: (ms, fire) => systemClock.timer(isSlow ? ms + 30 : ms, fire),
+      };
+      await using servers = new TestServers();
+      const [a, b] = [await servers.start("a"), await servers.start("b", { clock })];
+      await until("node b has joined", () => b.cluster.ready);
+      // These calls stay pending, as they do while a third node is silent.
+      const { requestNodes } = b.cluster;
+      Object.assign(b.cluster, { requestNodes: () => new Promise(() => {}) });
+      for (let count = 0; count < 1_000; count++) void b.io.sockets.adapter.serverCount();
+      Object.assign(b.cluster, { requestNodes });
+      const heard: unknown[] = [];
+      a.io.on("part", (part: number) => void heard.push(part));
+      await ask(a, b, () => {
+        // The timer that would send this event fires late.
+        isSlow = true;
+        b.io.serverSideEmit("part", 1);
+        isSlow = false;
+      });
+      expect(heard).toEqual([1]);
+    },
+  );
 
   test("the events that a server emits before a burst of answers share their requests", async () => {
     await using servers = new TestServers();
