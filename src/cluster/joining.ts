@@ -3,6 +3,7 @@ import type { Directory } from "../directory/directory.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { JOIN_MS_MAX } from "../lib/limits.ts";
+import { onAbort } from "../lib/on_abort.ts";
 import type { DeliverOptions } from "../router/contract.ts";
 
 const POLL_MS = 5;
@@ -44,7 +45,7 @@ export class Joining {
       const end = (code?: "timeout" | "aborted"): void => {
         this.#waiting.delete(end);
         timer?.cancel();
-        signal?.removeEventListener("abort", abort);
+        stopListening();
         if (code === undefined) {
           return resolve(timeoutMs && Math.max(start + timeoutMs - this.#clock.now(), 1));
         }
@@ -54,7 +55,7 @@ export class Joining {
       const abort = (): void => end("aborted");
       const timer = timeoutMs === undefined ? undefined : this.#clock.timer(timeoutMs, () => end("timeout"));
       this.#waiting.add(end);
-      signal?.addEventListener("abort", abort);
+      const stopListening = onAbort(signal, abort);
       if (signal?.aborted === true) abort();
     });
   }

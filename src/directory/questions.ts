@@ -9,6 +9,7 @@
  */
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { onAbort } from "../lib/on_abort.ts";
 import type { Session } from "../link/contract.ts";
 import type { DirectoryStats } from "./contract.ts";
 import { NOBODY_IDS_MAX, QUESTIONS_MAX } from "./options.ts";
@@ -83,12 +84,11 @@ export class Questions {
     return new Promise((resolve) => {
       const waiter = (silent: readonly Session[]): void => {
         question.waiters.delete(waiter);
-        signal?.removeEventListener("abort", abort);
+        stopListening();
         resolve(silent);
       };
-      const abort = (): void => waiter([]);
       question.waiters.add(waiter);
-      signal?.addEventListener("abort", abort);
+      const stopListening = onAbort(signal, () => waiter([]));
     });
   }
 

@@ -1,6 +1,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { Deadlines } from "../lib/deadlines.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
+import { onAbort } from "../lib/on_abort.ts";
 import { takeRange } from "../lib/take_range.ts";
 import type { Session } from "./contract.ts";
 
@@ -73,15 +74,14 @@ export class Requests<Answer> {
           fail(code, problem);
         },
       };
-      const abort = (): void => request.fail("aborted", "the caller's signal fired");
+      const stopListening = onAbort(signal, () => request.fail("aborted", "the caller's signal fired"));
       const deadline = this.#deadlines.add(request, this.#clock.now() + timeoutMs);
       const end = (): void => {
         requests.delete(number);
         this.#deadlines.cancel(deadline);
-        signal?.removeEventListener("abort", abort);
+        stopListening();
       };
       requests.set(number, request);
-      signal?.addEventListener("abort", abort);
       send(number);
     });
   }

@@ -6,6 +6,7 @@ import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
+import { onAbort } from "../lib/on_abort.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { CONTROL, MESSAGES } from "../link/contract.ts";
@@ -352,10 +353,9 @@ export class ClusterRouter implements LinkService {
     if (delivery.isLongerThan(this.#options.messageBytesMax)) return this.#flows.end(delivery, "too-large");
     if (signal?.aborted === true) return this.#flows.end(delivery, "timeout");
     if (signal !== undefined) {
-      const abort = (): void => this.#flows.end(delivery, "timeout");
-      signal.addEventListener("abort", abort, { once: true });
+      const stopListening = onAbort(signal, () => this.#flows.end(delivery, "timeout"));
       delivery.finished = () => {
-        signal.removeEventListener("abort", abort);
+        stopListening();
         finished();
       };
     }

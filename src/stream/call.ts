@@ -7,6 +7,7 @@ import { isConnectionId } from "../lib/ids.ts";
 import type { LoopPauses } from "../lib/loop_pauses.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
 import { Checksum } from "../lib/checksum.ts";
+import { onAbort } from "../lib/on_abort.ts";
 import {
   IDLE_TIMEOUT_MS_DEFAULT,
   STALL_TIMEOUT_MS_DEFAULT,
@@ -73,6 +74,7 @@ export class StreamCall implements LegHost {
    */
   #waiting = false;
   readonly #search = new AbortController();
+  #stopListening: (() => void) | undefined;
   readonly #aborted = (): void => {
     const { reason } = this.#options.signal as AbortSignal;
     this.giveUp("timeout", `the caller's signal was aborted: ${reasonOf(reason)}`, reason);
@@ -118,7 +120,7 @@ export class StreamCall implements LegHost {
       const expire = (): void => this.giveUp("timeout", `the stream took longer than ${timeoutMs} ms`);
       this.#timers.push(clock.timer(timeoutMs, expire));
     }
-    signal?.addEventListener("abort", this.#aborted, { once: true });
+    this.#stopListening = onAbort(signal, this.#aborted);
     if (signal?.aborted === true) this.#aborted();
     const openingTimer = clock.timer(deliveryTimeoutMs, () => this.#stopOpening());
     this.#timers.push(openingTimer);
@@ -227,7 +229,7 @@ export class StreamCall implements LegHost {
     for (const timer of this.#timers) timer.cancel();
     this.#idleWatch?.stop();
     this.#search.abort();
-    this.#options.signal?.removeEventListener("abort", this.#aborted);
+    this.#stopListening?.();
     // If `close()` is running, it reports the error itself.
     if (!this.#closing) this.#cancel(this.#error());
     this.#resolve(new Map(results));

@@ -1,3 +1,4 @@
+import { getEventListeners } from "node:events";
 import { describe, expect, test } from "bun:test";
 import type { Session } from "../../src/link/contract.ts";
 import { Requests } from "../../src/link/requests.ts";
@@ -23,6 +24,16 @@ describe("requests to peers", () => {
     requests.answered(session, 0, "all", 2 ** 32);
     expect(await Promise.all(answers)).toEqual(["all", "second", "all"]);
     expect(requests.size).toBe(0);
+  });
+
+  test("requests that share a signal add only one listener to it, because each addition searches them all", async () => {
+    const requests = new Requests<string>(new SimClock(), 10);
+    const controller = new AbortController();
+    const { signal } = controller;
+    const codes = [1, 2, 3].map(() => codeOf(requests.ask(fakeSession(), "ask", () => {}, 100, signal)));
+    expect(getEventListeners(signal, "abort")).toHaveLength(1);
+    controller.abort();
+    expect(await Promise.all(codes)).toEqual(["aborted", "aborted", "aborted"]);
   });
 
   test("a request to a peer rejects at its deadline, when its signal is aborted, when the session ends and when the node stops", async () => {

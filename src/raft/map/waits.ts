@@ -6,6 +6,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { type Deadline, Deadlines } from "../../lib/deadlines.ts";
 import { type ErrorCode, FlotillaError, shown } from "../../lib/errors.ts";
 import { TIMER_MS_MAX } from "../../lib/limits.ts";
+import { onAbort } from "../../lib/on_abort.ts";
 import type { Random } from "../../lib/random.ts";
 import type { WaitOptions } from "../contract.ts";
 import type { MemberHolder } from "../member/member.ts";
@@ -108,12 +109,12 @@ export class Waits {
     const wait = new Wait<Value>();
     const abort = (): void => wait.reject(this.error("aborted", "the caller aborted its signal"));
     const deadline: Deadline<OpenWait> = this.#deadlines.add(wait, this.#context.clock.now() + timeoutMs);
-    signal?.addEventListener("abort", abort, { once: true });
+    const stopListening = onAbort(signal, abort);
     this.#open.add(wait);
     wait.onEnd = () => {
       this.#open.delete(wait);
       this.#deadlines.cancel(deadline);
-      signal?.removeEventListener("abort", abort);
+      stopListening();
     };
     return wait;
   }

@@ -2,6 +2,7 @@
  * Reports changes of the replicated map, as this node applies them, to a listener and to callers of `watch`.
  */
 import { FlotillaError } from "../../lib/errors.ts";
+import { onAbort } from "../../lib/on_abort.ts";
 import type { StateChange, WatchOptions } from "../contract.ts";
 import type { Change, ReplicatedState } from "../state/replicated_state.ts";
 import { WatchHub } from "../state/watches.ts";
@@ -118,7 +119,7 @@ export class Watches {
     const woken = (): void => watcher.wake();
     const isOver = (): boolean => this.#stopped || watcher.returned || signal?.aborted === true;
     const leave = this.#hub.watch(woken);
-    signal?.addEventListener("abort", woken);
+    const stopListening = onAbort(signal, woken);
     try {
       while (!isOver()) {
         const changes = watcher.epoch === this.#epoch ? this.#hub.changesSince(revision) : "compacted";
@@ -138,7 +139,7 @@ export class Watches {
       }
     } finally {
       leave();
-      signal?.removeEventListener("abort", woken);
+      stopListening();
     }
   }
 }
