@@ -2,7 +2,7 @@ import type { Cluster } from "../cluster/contract.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
-import type { Clock } from "../lib/clock.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
@@ -126,6 +126,7 @@ export class LocalServers<Message> {
   #lastId = 0;
   #batch: Envelope[] = [];
   #batchBytes = 0;
+  #batchTimer: Timer | undefined;
   #batchSent: PromiseWithResolvers<void> | undefined;
   #requestsInFlight = 0;
 
@@ -227,10 +228,11 @@ export class LocalServers<Message> {
   #flushLater(): void {
     const delayMs = Math.floor(Math.sqrt(this.#requestsInFlight) / 2);
     if (delayMs === 0) queueMicrotask(() => this.#flush());
-    else this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
+    else this.#batchTimer = this.#cluster.serving.clock.timer(delayMs, () => this.#flush());
   }
 
   #flush(): void {
+    this.#batchTimer?.cancel();
     const batch = this.#batch;
     this.#batch = [];
     this.#batchBytes = 0;

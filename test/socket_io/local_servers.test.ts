@@ -45,7 +45,8 @@ test("messages that are sent in the same turn of the event loop are batched into
   expect(batches).toEqual([[long, long], ["1", "2"], ["question"]]);
 });
 
-test("messages of different turns share a batch while many requests are unanswered", async () => {
+/** Returns a server whose requests are recorded in `batches`, and never answered. */
+function unanswered() {
   const clock = new SimClock();
   const { cluster, batches } = recorder();
   const servers = new LocalServers<number>({
@@ -53,7 +54,11 @@ test("messages of different turns share a batch while many requests are unanswer
     serving: { ...cluster.serving, clock },
     requestNodes: (...request) => cluster.requestNodes(...request).then(() => new Promise(() => {})),
   });
-  const id = servers.join({ namespace: "/", receive: () => undefined });
+  return { clock, batches, servers, id: servers.join({ namespace: "/", receive: () => undefined }) };
+}
+
+test("messages of different turns share a batch while many requests are unanswered", async () => {
+  const { clock, batches, servers, id } = unanswered();
   const numbers = Array.from({ length: 1_000 }, (_, number) => number);
   for (const number of numbers) {
     servers.tell(id, "/", number);
@@ -62,6 +67,20 @@ test("messages of different turns share a batch while many requests are unanswer
   await clock.advance(10);
   expect(batches.flat()).toEqual(numbers);
   expect(batches.length).toBeLessThan(300);
+});
+
+test("the timer of a batch that was sent early does not cut the next batch short", async () => {
+  const { clock, batches, servers, id } = unanswered();
+  // Each batch now waits for 5 ms.
+  for (let count = 0; count < 100; count++) void servers.ask(id, "/", 0, 1_000);
+  servers.tell(id, "/", 1);
+  void servers.ask(id, "/", 2, 1_000);
+  for (const message of [3, 4]) {
+    await clock.advance(3);
+    servers.tell(id, "/", message);
+  }
+  await clock.advance(10);
+  expect(batches.slice(100)).toEqual([[1], [2], [3, 4]]);
 });
 
 test("a very large message gets its own batch, so that no other message is lost if a node refuses that batch", async () => {
