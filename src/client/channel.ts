@@ -72,6 +72,8 @@ const LOCAL_ERRORS: ReadonlySet<ErrorCode> = new Set(["invalid-option", "too-lar
 
 /** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
+  /** Needed for Vue, as in `Client`. */
+  readonly [Symbol.toStringTag] = "ClientChannel";
   readonly name: string;
   readonly #ask: Ask;
   readonly #settings: Pick<ClientSettings, "clock" | "logger" | "random">;

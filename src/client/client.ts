@@ -39,6 +39,8 @@ const FROZEN = "the browser has frozen the page";
  * events of all its connections.
  */
 export class Client implements FlotillaClient {
+  /** Keeps Vue's `ref()` from wrapping this object in a Proxy, through which private fields cannot be read. */
+  readonly [Symbol.toStringTag] = "FlotillaClient";
   readonly closed: Promise<ClientClose>;
   readonly #dialler: Dialler;
   readonly #settings: ClientSettings;

@@ -689,3 +689,10 @@ test("a client that has removed its `join` listener does not ask for presence af
   const requests = subscriptions(node.sockets[1]);
   expect(requests.map(({ data }) => JSON.parse(String(data)).presence)).toEqual([false, true]);
 });
+
+test("clients and channels do not look like plain objects, which Vue's ref() would wrap in a Proxy", async () => {
+  const { client } = await connected();
+  const types = [client, client.channel("room")].map((each) => Object.prototype.toString.call(each));
+  client.close();
+  expect(types).toEqual(["[object FlotillaClient]", "[object ClientChannel]"]);
+});
