@@ -19,7 +19,7 @@ interface Batch {
 }
 
 /** Lets acknowledgements wait for earlier events. */
-type Events = Pick<LocalServers<unknown>, "batchSent" | "caughtUp">;
+type Events = Pick<LocalServers<unknown>, "sendBatch" | "caughtUpWith">;
 
 /** The batches for one node. */
 interface Queue {
@@ -35,7 +35,7 @@ interface Queue {
  * each node, because acknowledgements share the node's request queue with the events. Otherwise, a client could
  * fill that queue, and the events would be dropped.
  *
- * An acknowledgement does not overtake the events that its client's server has emitted before.
+ * An acknowledgement waits for the events that its client's server has emitted before.
  */
 export class Acknowledgements {
   readonly #cluster: AdapterCluster;
@@ -90,7 +90,7 @@ export class Acknowledgements {
 
   async #sendBatch(nodeId: string, queue: Queue, batch: Batch): Promise<void> {
     if (queue.open === batch) queue.open = undefined;
-    await this.#events.batchSent();
+    await this.#events.sendBatch();
     try {
       await this.#cluster.requestNode(nodeId, REQUEST, encodeCbor(batch.acknowledgements), {
         timeoutMs: DELIVERY_MS,
@@ -108,7 +108,7 @@ export class Acknowledgements {
   }
 
   async #receive(batch: Bytes, nodeId: string): Promise<void> {
-    await this.#events.caughtUp();
+    await this.#events.caughtUpWith(nodeId);
     const errors: unknown[] = [];
     for (const [eventId, value] of decodeCbor(batch) as Acknowledgement[]) {
       try {

@@ -122,6 +122,8 @@ export class LocalServers<Message> {
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
+  /** By nodeId, the node's newest batch in the backlog. Resolves when that batch is handled, or has failed. */
+  readonly #newestBatches = new Map<string, Promise<unknown>>();
   #stopListening: (() => void) | undefined;
   #lastId = 0;
   #batch: Envelope[] = [];
@@ -209,6 +211,18 @@ export class LocalServers<Message> {
     if (this.#batch.length > 0) await (this.#batchSent ??= Promise.withResolvers()).promise;
   }
 
+  /** Like `batchSent()`, but sends the messages now. The caller must limit how often it calls this. */
+  async sendBatch(): Promise<void> {
+    const sent = this.batchSent();
+    this.#flush();
+    await sent;
+  }
+
+  /** Resolves when the messages that have arrived from node `nodeId` so far are handled. */
+  async caughtUpWith(nodeId: string): Promise<void> {
+    await this.#newestBatches.get(nodeId);
+  }
+
   /** Resolves when the messages that have reached this node so far are handled. */
   caughtUp(): Promise<void> {
     return this.#backlog.run((function* () {})());
@@ -289,10 +303,12 @@ export class LocalServers<Message> {
     if (!this.#backlogBudget.take(data.byteLength + BATCH_OVERHEAD_BYTES)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
-    const answers = await this.#backlog.run(
-      this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()),
-    );
-    const given = (await Promise.all(answers)).filter((answer) => answer !== undefined);
+    const handled = this.#backlog.run(this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()));
+    const ended = handled.catch(() => {}).then(() => {
+      if (this.#newestBatches.get(nodeId) === ended) this.#newestBatches.delete(nodeId);
+    });
+    this.#newestBatches.set(nodeId, ended);
+    const given = (await Promise.all(await handled)).filter((answer) => answer !== undefined);
     return given.length === 0 ? "" : encodeValue(given);
   }
 

@@ -7,7 +7,7 @@ import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";
 import type { AdapterCluster } from "../../src/socket_io/local_servers.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
-const NO_EVENTS = { batchSent: () => Promise.resolve(), caughtUp: () => Promise.resolve() };
+const NO_EVENTS = { sendBatch: () => Promise.resolve(), caughtUpWith: () => Promise.resolve() };
 
 /** Starts the nodes a and b. Node b sends the acknowledgements, and node a expects them. */
 async function twoNodes() {

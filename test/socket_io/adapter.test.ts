@@ -610,6 +610,22 @@ describe("events for other servers", () => {
     },
   );
 
+  test("an acknowledgement does not wait for the events of a third server", async () => {
+    await using servers = await three();
+    const [a, b, c] = servers.all;
+    await settled(servers);
+    // Each event uses up the budget of a turn.
+    (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1_000_000;
+    let parts = 0;
+    const started = new Promise((resolve) => a.io.on("part", () => resolve(parts++)));
+    c.client.on("sync", (callback: () => void) => void started.then(() => callback()));
+    const acknowledged = a.io.to(c.socket.id).timeout(18_000).emitWithAck("sync");
+    for (let count = 0; count < 20_000; count++) b.io.serverSideEmit("part");
+    await acknowledged;
+    expect(parts).toBeLessThan(20_000);
+    (a.io.sockets.adapter as ClusterAdapter).countTargets = () => 1;
+  });
+
   test("the events that a server emits before a burst of answers share their requests", async () => {
     await using servers = new TestServers();
     const [a, b] = [await servers.start("a"), await servers.start("b")];

@@ -83,6 +83,17 @@ test("the timer of a batch that was sent early does not cut the next batch short
   expect(batches.slice(100)).toEqual([[1], [2], [3, 4]]);
 });
 
+test("sendBatch() sends a waiting batch at once, so that later messages do not join it", async () => {
+  const { clock, batches, servers, id } = unanswered();
+  for (let count = 0; count < 100; count++) void servers.ask(id, "/", 0, 1_000);
+  servers.tell(id, "/", 1);
+  const sent = servers.sendBatch();
+  servers.tell(id, "/", 2);
+  await clock.advance(10);
+  await sent;
+  expect(batches.slice(100)).toEqual([[1], [2]]);
+});
+
 test("a very large message gets its own batch, so that no other message is lost if a node refuses that batch", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
