@@ -72,7 +72,7 @@ const LOCAL_ERRORS: ReadonlySet<ErrorCode> = new Set(["invalid-option", "too-lar
 
 /** The client's handle to one channel. Resubscribes on each new connection. */
 export class Channel implements ClientChannel {
-  /** Needed for Vue, as in `Client`. */
+  /** Keeps Vue's `ref()` from wrapping this object in a Proxy: see `Client`. */
   readonly [Symbol.toStringTag] = "ClientChannel";
   readonly name: string;
   readonly #ask: Ask;

@@ -122,7 +122,7 @@ export class LocalServers<Message> {
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
-  /** By nodeId, the node's newest batch in the backlog. Resolves when that batch is handled, or has failed. */
+  /** For each sending node, a promise that resolves when its newest batch in the backlog is handled or has failed. */
   readonly #newestBatches = new Map<string, Promise<unknown>>();
   #stopListening: (() => void) | undefined;
   #lastId = 0;
