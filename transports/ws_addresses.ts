@@ -141,7 +141,7 @@ export class AddressBook {
     if (found === null) {
       const since = failingSince ?? clock.now();
       // Gives up if a peer was already connected when the lookup failed, because peers send the addresses of the
-      // other nodes. If the peer connects only now, the DNS may be back, and that peer may be new too.
+      // other nodes. If the first peer connects during the pause, retries once more: that peer may be new too.
       const wasAlone = this.#dialling.isAlone();
       const timer = clock.timer(LOOKUP_PAUSE_MS, () => {
         this.#lookups.delete(lookup);

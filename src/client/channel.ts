@@ -26,7 +26,7 @@ const PAUSE_MS = 3_000;
  */
 const PAUSE_MS_MAX = 48_000;
 
-/** Waits as long as the connection lasts. The node always replies, but may be throttling this client. */
+/** Makes a request wait until the connection ends. The node always replies, but late if it throttles the client. */
 const NO_TIMEOUT: RequestOptions = { timeoutMs: TIMER_MS_MAX };
 
 /** The promise that `subscribe()` returns, and the functions that settle it. */
@@ -154,7 +154,7 @@ export class Channel implements ClientChannel {
       stopSkipping();
       endLoading();
     };
-    // `finally` covers a request with an invalid name or options, which is never made.
+    // If the name or the options are invalid, `#ask` rejects without calling `onReply`. So `finally` calls it too.
     const asked = this.#ask(TOPIC.members, this.name, options, { onReply }).finally(onReply);
     const listed: Member[] = JSON.parse(await asked as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.
@@ -212,7 +212,7 @@ export class Channel implements ClientChannel {
     try {
       await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, {
         isOnce: true,
-        // A refusal also ends an existing subscription.
+        // If the node refuses this request, it also ends the existing subscription and drops its pending events.
         onReply: (reply) => {
           if (reply instanceof FlotillaError) this.gap();
         },

@@ -2,7 +2,7 @@ import type { Unsubscribe } from "./events.ts";
 
 const listenersBySignal = new WeakMap<AbortSignal, Listeners>();
 
-/** The listeners of one signal. The signal itself knows only this object. */
+/** The listeners of one signal. This set is registered with the signal as a single listener. */
 class Listeners extends Set<() => void> {
   handleEvent(): void {
     for (const listener of this) listener();
@@ -10,7 +10,7 @@ class Listeners extends Set<() => void> {
 }
 
 /**
- * Calls `listener` when `signal` aborts, unless it already has. `listener` must not throw.
+ * Calls `listener` when `signal` aborts. Never calls it if `signal` is already aborted. `listener` must not throw.
  *
  * Use this for the signal of an application, which thousands of calls may share. On Node and Deno,
  * `addEventListener()` searches all listeners, so a burst of calls would block the node for seconds.

@@ -421,7 +421,7 @@ describe("members() ignores a `join` whose `leave` the node may have dropped", (
     client.close();
   });
 
-  test("if the reply to unsubscribe() follows, however late", async () => {
+  test("if the client has unsubscribed, even if the node confirms that after 15 seconds", async () => {
     const clock = new SimClock();
     const node = new FakeNode();
     await using client = await node.connect({ clock });

@@ -57,7 +57,7 @@ function unanswered() {
   return { clock, batches, servers, id: servers.join({ namespace: "/", receive: () => undefined }) };
 }
 
-test("messages of different turns share a batch while many requests are unanswered", async () => {
+test("messages from different turns of the event loop share a batch while many requests are unanswered", async () => {
   const { clock, batches, servers, id } = unanswered();
   const numbers = Array.from({ length: 1_000 }, (_, number) => number);
   for (const number of numbers) {
