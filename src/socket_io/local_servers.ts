@@ -17,6 +17,11 @@ const REQUEST = "socket.io";
  */
 export const BATCH_BYTES_MAX = 1_048_576;
 /**
+ * With this many requests in flight, `sendBatch()` no longer sends a batch early. Each batch goes to all nodes, so
+ * frequent early batches would reach the request limit of a slow node, and that node would miss events.
+ */
+const EARLY_REQUESTS_MAX = 1_000;
+/**
  * The timeout for a message to another node. It rarely expires, because the cluster usually detects a lost
  * node much earlier.
  */
@@ -211,10 +216,10 @@ export class LocalServers<Message> {
     if (this.#batch.length > 0) await (this.#batchSent ??= Promise.withResolvers()).promise;
   }
 
-  /** Like `batchSent()`, but sends the messages now. The caller must limit how often it calls this. */
+  /** Like `batchSent()`, but sends the messages at once, unless `EARLY_REQUESTS_MAX` requests are in flight. */
   async sendBatch(): Promise<void> {
     const sent = this.batchSent();
-    this.#flush();
+    if (this.#requestsInFlight < EARLY_REQUESTS_MAX) this.#flush();
     await sent;
   }
 

@@ -94,6 +94,17 @@ test("sendBatch() sends a waiting batch at once, so that later messages do not j
   expect(batches.slice(100)).toEqual([[1], [2]]);
 });
 
+test("repeated calls of sendBatch() share a request while a slow node leaves many requests unanswered", async () => {
+  const { clock, batches, servers, id } = unanswered();
+  for (let count = 0; count < 1_000; count++) void servers.ask(id, "/", 0, 1_000);
+  const batchesAtResolve = [1, 2, 3].map((message) => {
+    servers.tell(id, "/", message);
+    return servers.sendBatch().then(() => batches.slice(1_000));
+  });
+  await clock.advance(20);
+  for (const sent of await Promise.all(batchesAtResolve)) expect(sent).toEqual([[1, 2, 3]]);
+});
+
 test("a very large message gets its own batch, so that no other message is lost if a node refuses that batch", async () => {
   const { cluster, batches } = recorder();
   const servers = new LocalServers<string>(cluster);
