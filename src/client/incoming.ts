@@ -46,6 +46,8 @@ export interface StreamFeedback {
 
 /** One stream from the node: keeps the chunks that have arrived until the reader takes them. */
 export class Incoming implements IncomingStream {
+  /** Needed for Vue, as in `Client`. */
+  readonly [Symbol.toStringTag] = "IncomingStream";
   readonly id: number;
   readonly metadata: unknown;
   readonly totalBytes: number | null;

@@ -272,3 +272,9 @@ describe("streams that are cancelled", () => {
     client.close();
   });
 });
+
+test("a stream does not look like a plain object, which Vue's ref() would wrap in a Proxy", async () => {
+  const { client, stream } = await streaming();
+  client.close();
+  expect(Object.prototype.toString.call(stream)).toBe("[object IncomingStream]");
+});
