@@ -77,9 +77,9 @@ export interface ConnectOptions {
   readonly reconnect?: boolean | undefined;
   /**
    * The maximum delay before the first reconnect attempt, in milliseconds. The maximum doubles with every
-   * attempt, and the actual delay is random between 0 and that maximum. There is no delay after a redirect
-   * from a node that is shutting down, unless the client has just followed five redirects without staying
-   * connected for 5 s. Default 500.
+   * attempt, until a connection has lasted 5 s. The actual delay is random between 0 and that maximum. There is
+   * no delay after a redirect from a node that is shutting down, unless the client has just followed five
+   * redirects without staying connected for 5 s. Default 500.
    */
   readonly reconnectDelayMs?: number | undefined;
   /** The cap on the reconnect delay, in milliseconds. Default 30,000. */
