@@ -15,27 +15,30 @@ export interface Frame {
 export class FrameQueue {
   readonly session: Session;
   readonly #port: number;
-  readonly #budget: ByteBudget;
-  /** The queued frames, each with the budget that it counts towards. */
-  readonly #queue = new Map<Frame, ByteBudget>();
+  readonly #waitingBytesMax: number;
+  /** The queued frames, each with its group. */
+  readonly #queue = new Map<Frame, string>();
+  /** The budget of each group that has queued frames. */
+  readonly #budgets = new Map<string, ByteBudget>();
 
-  /** `waitingBytesMax` limits how many bytes may be queued. */
+  /** `waitingBytesMax` limits how many bytes each group of frames may have queued. */
   constructor(session: Session, port: number, waitingBytesMax: number) {
     this.session = session;
     this.#port = port;
-    this.#budget = new ByteBudget(waitingBytesMax);
+    this.#waitingBytesMax = waitingBytesMax;
   }
 
   /**
    * Sends or queues a frame. Returns false, and sends nothing, if the frame exceeds the session's
-   * `frameBytesMax` or the queue is full. If `budget` is given, the frame counts towards it instead of
-   * `waitingBytesMax`.
+   * `frameBytesMax` or its `group` has reached the limit. Frames of different groups keep their order, too.
    */
-  send(frame: Frame, budget: ByteBudget = this.#budget): boolean {
+  send(frame: Frame, group = ""): boolean {
     if (sizeOf(frame) > this.session.frameBytesMax) return false;
     if (this.#queue.size === 0 && this.#handOver(frame)) return true;
+    const budget = this.#budgets.get(group) ?? new ByteBudget(this.#waitingBytesMax);
     if (!budget.take(sizeOf(frame) + FRAME_OVERHEAD_BYTES)) return false;
-    this.#queue.set(frame, budget);
+    this.#budgets.set(group, budget);
+    this.#queue.set(frame, group);
     return true;
   }
 
@@ -49,8 +52,12 @@ export class FrameQueue {
 
   /** Removes the frame from the queue if it was not sent yet. */
   unqueue(frame: Frame): void {
-    this.#queue.get(frame)?.give(sizeOf(frame) + FRAME_OVERHEAD_BYTES);
+    const group = this.#queue.get(frame);
+    if (group === undefined) return;
     this.#queue.delete(frame);
+    const budget = this.#budgets.get(group);
+    budget?.give(sizeOf(frame) + FRAME_OVERHEAD_BYTES);
+    if (budget?.used === 0) this.#budgets.delete(group);
   }
 
   #handOver({ head, payload }: Frame): boolean {

@@ -13,7 +13,6 @@
  * CONTROL lane, so they arrive in order.
  */
 import { replyOf } from "../client_protocol.ts";
-import { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { describeThrown, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
@@ -72,9 +71,8 @@ interface Question {
 }
 
 interface RequestPeer {
+  /** Has separate limits for the requests and the replies of each topic, so that they cannot crowd each other out. */
   readonly queue: FrameQueue;
-  /** A separate limit for the replies in `queue`, so that long replies cannot use up the room for requests. */
-  readonly replyBudget: ByteBudget;
   /** The topics that the peer has said it does not handle. */
   readonly unhandled: Set<string>;
   /** The topics for which this node has told the peer that it has no handler. */
@@ -213,10 +211,8 @@ export class NodeRequests implements LinkService {
   // --- LinkService ---
 
   up(session: Session): void {
-    const { waitingBytesMax } = this.#context.options;
-    const queue = new FrameQueue(session, this.#context.port, waitingBytesMax);
-    const replyBudget = new ByteBudget(waitingBytesMax);
-    this.#peers.set(session.nodeId, { queue, replyBudget, unhandled: new Set(), refused: new Set() });
+    const queue = new FrameQueue(session, this.#context.port, this.#context.options.waitingBytesMax);
+    this.#peers.set(session.nodeId, { queue, unhandled: new Set(), refused: new Set() });
   }
 
   /** Handles a frame from a peer. Throws `malformed` if the frame is invalid. */
@@ -249,8 +245,10 @@ export class NodeRequests implements LinkService {
     const data = isText ? asText(payload, "the text of a request") : new Uint8Array(payload);
     if (!isRequest) return this.#replies.answered(session, number, data);
     if (!this.#handlers.has(topic)) return this.#refuse(session, number, topic);
-    if (this.#stopped) return this.#reply(session, number, stopping(this.#context.links.nodeId));
-    void this.#answer(topic, data, session.nodeId).then((reply) => this.#reply(session, number, reply));
+    if (this.#stopped) return this.#reply(session, number, topic, stopping(this.#context.links.nodeId));
+    void this.#answer(topic, data, session.nodeId).then((reply) =>
+      this.#reply(session, number, topic, reply)
+    );
   }
 
   writable(session: Session, lane: Lane): void {
@@ -276,7 +274,7 @@ export class NodeRequests implements LinkService {
     let frame: Frame | undefined;
     const send = (number: number): void => {
       frame = this.#frame(typeof data === "string" ? FORM.text : FORM.bytes, number, data, topic);
-      const error = sendOrExplain(queue, frame, nodeId);
+      const error = sendOrExplain(queue, frame, nodeId, `request ${topic}`);
       if (error !== undefined) this.#replies.answered(queue.session, number, error);
     };
     try {
@@ -315,7 +313,7 @@ export class NodeRequests implements LinkService {
     });
   }
 
-  #reply(session: Session, number: number, reply: string | Bytes | FlotillaError): void {
+  #reply(session: Session, number: number, topic: string, reply: string | Bytes | FlotillaError): void {
     const peer = this.#peers.get(session.nodeId);
     if (peer?.queue.session !== session) return;
     const form = typeof reply === "string" ? FORM.replyText : FORM.replyBytes;
@@ -323,7 +321,7 @@ export class NodeRequests implements LinkService {
       peer.queue,
       this.#frame(form, number, reply),
       this.#context.links.nodeId,
-      peer.replyBudget,
+      `reply ${topic}`,
     );
     if (error === undefined) return;
     this.#writer.byte(FORM.error);
@@ -338,7 +336,7 @@ export class NodeRequests implements LinkService {
     const refused = this.#peers.get(session.nodeId)?.refused;
     if (refused === undefined) return;
     if (refused.size >= REFUSED_TOPICS_MAX) {
-      return this.#reply(session, number, noHandler(this.#context.links.nodeId, topic));
+      return this.#reply(session, number, topic, noHandler(this.#context.links.nodeId, topic));
     }
     refused.add(topic);
     this.#sendTopic(session, FORM.refusal, number, topic);
@@ -364,9 +362,9 @@ function sendOrExplain(
   queue: FrameQueue,
   frame: Frame,
   nodeId: string,
-  budget?: ByteBudget,
+  group: string,
 ): FlotillaError | undefined {
-  if (queue.send(frame, budget)) return undefined;
+  if (queue.send(frame, group)) return undefined;
   const bytes = frame.head.byteLength + frame.payload.byteLength;
   const { frameBytesMax } = queue.session;
   const action = `cannot get a reply from node ${shown(nodeId)}`;

@@ -29,7 +29,7 @@ export const DELIVERY_MS = 60_000;
 /**
  * The maximum total size, in bytes, of the messages that await an answer from other nodes. This limit matters
  * at startup, when messages pile up until the peers connect. It is also reached if several peers have a full
- * backlog. One slow peer cannot reach it, because `waitingBytesMax` and `BACKLOG_BYTES_MAX` apply first.
+ * backlog. With one slow peer, `waitingBytesMax` and `BACKLOG_BYTES_MAX` apply first, unless messages are very long.
  * `serverSideEmitWithAck` events have a separate budget of the same size: see `listenerBudget`.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;

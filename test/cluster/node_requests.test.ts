@@ -211,6 +211,27 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
+  test.each(["requests", "replies"])("long %s do not crowd out those with another name", async (kind) => {
+    const { sim, a, b } = await three();
+    const long = new Uint8Array(9_000_000);
+    const [request, reply] = kind === "requests" ? [long, ""] : ["", long];
+    for (const name of ["one", "other"]) b.cluster.onNodeRequest(name, () => reply);
+    // The second round shows that the first one has left nothing in the queue.
+    for (let round = 0; round < 2; round++) {
+      // The first call fills the lane, and the second call fills the queue of its name.
+      const calls = ["one", "one", "one", "other"].map((name) =>
+        codeOf(a.cluster.requestNode("b", name, request))
+      );
+      expect(await sim.settle(Promise.all(calls))).toEqual([
+        "resolved",
+        "resolved",
+        "backpressure",
+        "resolved",
+      ]);
+    }
+    await sim.stop();
+  });
+
   test("a request between nodes rejects with `too-large` if the request or its reply is too long", async () => {
     const { sim, a, b } = await three();
     const long = "x".repeat(33 * 1_048_576);

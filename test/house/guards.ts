@@ -1404,12 +1404,12 @@ const GUARANTEES: readonly Guard[] = [
     testName: "an object that only inherits from a Buffer is refused before its toJSON() runs",
   },
   {
-    harm: "the acknowledgements of one Socket.IO client make its server drop events",
+    harm: "a burst of long Socket.IO acknowledgements overflows the queue to the calling server",
     file: "src/socket_io/acknowledgements.ts",
     guard: "queue.sent.then(",
     instead: "Promise.resolve().then(",
     testFile: "test/socket_io/adapter.test.ts",
-    testName: "a client's long acknowledgements cannot fill the queue that its server needs for events",
+    testName: "a burst of long acknowledgements on a blocked link loses neither them nor the server's events",
   },
   {
     harm: "a Socket.IO broadcast with acknowledgements succeeds although a client has not answered",
@@ -1430,8 +1430,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "long answers to fetchSockets() make a Socket.IO server drop its events",
     file: "src/link/frame_queue.ts",
-    guard: "!budget.take(",
-    instead: "!this.#budget.take(",
+    guard: "this.#budgets.get(group) ??",
+    instead: "this.#budgets.values().next().value ??",
     testFile: "test/cluster/node_requests.test.ts",
     testName: "queued replies have their own limit, so they do not crowd out the node's own requests",
   },

@@ -317,15 +317,16 @@ describe("acknowledgements of clients", () => {
     20_000,
   );
 
-  test("a client's long acknowledgements cannot fill the queue that its server needs for events", async () => {
+  test("a burst of long acknowledgements on a blocked link loses neither them nor the server's events", async () => {
     await using servers = await three({ logger: silentLogger });
     const [a, b] = servers.all;
     const heard = heardBy([a], "news");
     const callbacks: ((value: string) => void)[] = [];
     b.client.on("report", (callback: (value: string) => void) => void callbacks.push(callback));
-    for (let count = 0; count < 20; count++) {
-      a.io.to(b.socket.id).timeout(PATIENCE_MS).emit("report", () => {});
-    }
+    const reports = Array.from(
+      { length: 20 },
+      () => a.io.to(b.socket.id).timeout(18_000).emitWithAck("report"),
+    );
     await until("the client has all events", () => callbacks.length === 20);
     servers.hub.block("b", "a");
     for (const callback of callbacks) callback("x".repeat(900_000));
@@ -337,6 +338,7 @@ describe("acknowledgements of clients", () => {
     servers.hub.heal();
     await b.io.timeout(18_000).emitWithAck("settled");
     expect(heard[0]?.length).toBe(1);
+    expect((await Promise.all(reports)).flat()).toHaveLength(20);
   });
 
   test("a call with a timeout of 0 still reaches the other servers", async () => {
