@@ -138,6 +138,13 @@ describe("POST /api/messages", () => {
     expect((await ask(cluster, "POST /api/messages", { init: { body: "{" } })).status).toBe(400);
   });
 
+  test("a body that is a deeply nested list is answered with 400, and the error shows its start", async () => {
+    const init = { body: "[".repeat(400_000) + "]".repeat(400_000) };
+    const { status, body } = await ask(cluster, "POST /api/messages", { init });
+    expect([status, errorOf(body)]).toEqual([400, "malformed"]);
+    expect(JSON.stringify(body)).toContain("[[[[");
+  });
+
   test("POST /api/messages accepts a request with 10,000 ids", async () => {
     const connectionIds = Array.from({ length: 10_000 }, (_, index) => `id-${index}`);
     expect((await batch({ connectionIds, text: "x" })).status).toBe(200);

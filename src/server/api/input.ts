@@ -133,16 +133,18 @@ export function isText(contentType: string): boolean {
  * `malformed`
  */
 export function parseJson(bytes: Bytes, what = "the body"): Readonly<Record<string, unknown>> {
+  let text: string;
   let value: unknown;
   try {
-    value = JSON.parse(fromUtf8(bytes));
+    text = fromUtf8(bytes);
+    value = JSON.parse(text);
   } catch (cause) {
     throw new FlotillaError("malformed", `${what} is not JSON`, { cause });
   }
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Record<string, unknown>;
   }
-  throw new FlotillaError("malformed", `${what} must be a JSON object, not ${shown(JSON.stringify(value))}`);
+  throw new FlotillaError("malformed", `${what} must be a JSON object, not ${shown(text)}`);
 }
 
 /** Returns `value` if it is a connectionId. Throws `malformed` for anything else. */
