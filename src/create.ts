@@ -165,6 +165,7 @@ export function servable(
     replies: new Replies(clock),
     handling: (handled) => cluster.handling(handled),
     beforeStop: (flush) => cluster.beforeStop(flush),
+    isolateRequests: (name) => cluster.isolateRequests(name),
     channels: cluster.clientChannels,
     countRejection: (kind) => cluster.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {

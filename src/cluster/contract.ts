@@ -338,9 +338,9 @@ export interface Cluster {
    * `not-running`, or `unsupported` if the node has no handler for this name. If this node has just started
    * and is not connected to the target yet, the call first waits for peer discovery: see `requestNodes()`.
    *
-   * While the link to the target is busy, the node queues up to `waitingBytesMax` of requests for each name. Replies
-   * have the same limit. At most 10,000 requests in total can wait for one node. Beyond these limits, a call rejects
-   * with `backpressure`.
+   * While the link to the target is busy, the node queues up to 8 MiB of requests for it. Replies have a
+   * separate limit of the same size. At most 10,000 requests can wait for one node. Beyond these limits, a call
+   * rejects with `backpressure`. A request or reply above 32 MiB is `too-large`, unless `messageBytesMax` is higher.
    *
    * The request is handled at most once. After `backpressure` or `too-large`, the handler may have run, because
    * these limits also apply to its reply. The same is true after `node-lost`, `timeout` and `aborted`.

@@ -480,6 +480,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#drainParts.flushes.push(flush);
   }
 
+  /** See `Serving.isolateRequests`. */
+  isolateRequests(name: string): void {
+    this.#nodeRequests.isolate(name);
+  }
+
   /** Counts one rejection for `stats()`. */
   countRejection(kind: RejectionKind): void {
     this.#rejected[kind]++;

@@ -71,7 +71,6 @@ interface Question {
 }
 
 interface RequestPeer {
-  /** Has separate limits for the requests and the replies of each topic, so that they cannot crowd each other out. */
   readonly queue: FrameQueue;
   /** The topics that the peer has said it does not handle. */
   readonly unhandled: Set<string>;
@@ -90,6 +89,8 @@ export class NodeRequests implements LinkService {
    * each node in order.
    */
   readonly #waiting = new Map<string, number>();
+  /** The topics for which `isolate()` was called. */
+  readonly #isolated = new Set<string>();
   readonly #writer = new ByteWriter();
   #stopped = false;
 
@@ -124,6 +125,19 @@ export class NodeRequests implements LinkService {
       if (isRegistered) this.#handlers.delete(topic);
       isRegistered = false;
     };
+  }
+
+  /**
+   * Gives a topic its own queue limits, so that long frames of other topics cannot crowd it out. Only for a few
+   * topics: all frames to a peer wait in one queue, and each isolated topic can make that queue longer.
+   */
+  isolate(topic: string): void {
+    this.#isolated.add(topic);
+  }
+
+  /** Returns a frame's group in the `FrameQueue`. Replies have their own, so that they cannot crowd out requests. */
+  #groupOf(kind: "request" | "reply", topic: string): string {
+    return this.#isolated.has(topic) ? `${kind} ${topic}` : kind;
   }
 
   /**
@@ -274,7 +288,7 @@ export class NodeRequests implements LinkService {
     let frame: Frame | undefined;
     const send = (number: number): void => {
       frame = this.#frame(typeof data === "string" ? FORM.text : FORM.bytes, number, data, topic);
-      const error = sendOrExplain(queue, frame, nodeId, `request ${topic}`);
+      const error = sendOrExplain(queue, frame, nodeId, this.#groupOf("request", topic));
       if (error !== undefined) this.#replies.answered(queue.session, number, error);
     };
     try {
@@ -321,7 +335,7 @@ export class NodeRequests implements LinkService {
       peer.queue,
       this.#frame(form, number, reply),
       this.#context.links.nodeId,
-      `reply ${topic}`,
+      this.#groupOf("reply", topic),
     );
     if (error === undefined) return;
     this.#writer.byte(FORM.error);

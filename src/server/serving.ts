@@ -82,6 +82,8 @@ export interface Serving {
    * The Socket.IO adapter uses this to deliver its queued events.
    */
   beforeStop(flush: () => Promise<unknown>): void;
+  /** Gives the node-to-node requests with this name their own queue limits. The Socket.IO adapter uses this. */
+  isolateRequests(name: string): void;
   /** The channel operations performed on behalf of this node's clients. */
   readonly channels: Pick<
     Channels,

@@ -3,7 +3,7 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
 import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS, type LocalServers } from "./local_servers.ts";
-import { decodeValue, encodeValue } from "./values.ts";
+import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** The name of the node-to-node requests that carry acknowledgements. */
 const REQUEST = "socket.io acks";
@@ -48,6 +48,7 @@ export class Acknowledgements {
   constructor(cluster: AdapterCluster, events: Events) {
     this.#cluster = cluster;
     this.#events = events;
+    cluster.serving.isolateRequests(REQUEST);
     cluster.onNodeRequest(REQUEST, (batch, { nodeId }) => this.#receive(batch as Bytes, nodeId));
     cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
   }
@@ -70,6 +71,7 @@ export class Acknowledgements {
   send(nodeId: string, eventId: string, value: unknown): void {
     let encoded: Bytes;
     try {
+      checkDepth(value);
       encoded = encodeValue(value);
     } catch {
       // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as missing.

@@ -12,7 +12,7 @@ import {
   type LocalNamespace,
   type LocalServers,
 } from "./local_servers.ts";
-import { decodeValue, encodeValue } from "./values.ts";
+import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
 const ANSWER_MS = 5_000;
@@ -21,6 +21,8 @@ const ANSWER_MS = 5_000;
  * `ANSWER_MS` for its Socket.IO servers, and its answer then needs time to arrive.
  */
 const ARRIVAL_MS = 500;
+/** The maximum total size of the sockets in one answer to `fetchSockets()`, in bytes. */
+const SOCKETS_BYTES_MAX = 33_554_432;
 
 /** The parts of a Socket.IO namespace that the adapter uses. */
 export interface SocketIoNamespace {
@@ -337,10 +339,19 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
-  /** Resolves with the encoded sockets, or with null if this node is too busy to answer in time. */
+  /**
+   * Resolves with the encoded sockets, or with null if this node is too busy to answer in time. Rejects as soon as
+   * they exceed `SOCKETS_BYTES_MAX`, because clients with a long `auth` could make the answer take gigabytes.
+   */
   async #fetch(to: Target, arrivedAt: number): Promise<Bytes[] | null> {
     const sockets = await super.fetchSockets(optionsOf(to));
-    const encode = (socket: RemoteSocket): Bytes[] => this.#encoded(socket);
+    let bytes = 0;
+    const encode = (socket: RemoteSocket): Bytes[] => {
+      const encoded = this.#encoded(socket);
+      bytes += encoded[0]?.byteLength ?? 0;
+      if (bytes <= SOCKETS_BYTES_MAX) return encoded;
+      throw new FlotillaError("too-large", "cannot answer fetchSockets(): the sockets take more than 32 MiB");
+    };
     const encoded = await this.#servers.encodings.map(sockets, encode, timeoutOf(to.flags), arrivedAt);
     return encoded?.flat() ?? null;
   }
@@ -353,6 +364,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     // The client chooses `auth`. Without the second attempt, it could hide by nesting `auth` too deeply.
     for (const auth of [handshake.auth, {}]) {
       try {
+        checkDepth(auth);
         // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
         const shared = { ...handshake, auth, sessionStore: undefined };
         return [encodeValue({ id, handshake: shared, rooms: [...rooms].map(encodableName), data })];

@@ -69,6 +69,8 @@ export interface AdapterCluster
     readonly random: Random;
     /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
     beforeStop(flush: () => Promise<unknown>): void;
+    /** Gives the requests with this name their own queue limits. */
+    isolateRequests(name: string): void;
   };
 }
 
@@ -142,6 +144,7 @@ export class LocalServers<Message> {
     this.encodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
     this.decodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
+    cluster.serving.isolateRequests(REQUEST);
     // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
     cluster.serving.beforeStop(() => {
       this.#flush();

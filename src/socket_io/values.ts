@@ -4,6 +4,9 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { FlotillaError } from "../lib/errors.ts";
 
+/** How many levels a value from a client may have: see `checkDepth()`. */
+const CLIENT_DEPTH_MAX = 256;
+
 type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
 
@@ -53,6 +56,19 @@ export function decodeValue(encoded: Uint8Array): unknown {
     else parent[key] = buffers[index];
   }
   return root.value;
+}
+
+/**
+ * Throws if a client's value is nested too deeply. The time of `JSON.stringify()` can grow with size times depth, so
+ * one value of 1 MB could block a server for more than 10 s.
+ */
+export function checkDepth(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX): void {
+  const plain = plainOf(value);
+  if (typeof plain !== "object" || plain === null || isBytes(plain)) return;
+  if (levelsLeft === 0) {
+    throw new FlotillaError("too-large", `cannot encode a value with more than ${CLIENT_DEPTH_MAX} levels`);
+  }
+  for (const each of Array.isArray(plain) ? plain : Object.values(plain)) checkDepth(each, levelsLeft - 1);
 }
 
 function hasBytes(value: unknown): boolean {

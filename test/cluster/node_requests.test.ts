@@ -211,26 +211,29 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
-  test.each(["requests", "replies"])("long %s do not crowd out those with another name", async (kind) => {
-    const { sim, a, b } = await three();
-    const long = new Uint8Array(9_000_000);
-    const [request, reply] = kind === "requests" ? [long, ""] : ["", long];
-    for (const name of ["one", "other"]) b.cluster.onNodeRequest(name, () => reply);
-    // The second round shows that the first one has left nothing in the queue.
-    for (let round = 0; round < 2; round++) {
-      // The first call fills the lane, and the second call fills the queue of its name.
-      const calls = ["one", "one", "one", "other"].map((name) =>
-        codeOf(a.cluster.requestNode("b", name, request))
-      );
-      expect(await sim.settle(Promise.all(calls))).toEqual([
-        "resolved",
-        "resolved",
-        "backpressure",
-        "resolved",
-      ]);
-    }
-    await sim.stop();
-  });
+  test.each(["requests", "replies"])(
+    "long %s share one limit, except those of an isolated name",
+    async (kind) => {
+      const { sim, a, b } = await three();
+      const long = new Uint8Array(9_000_000);
+      const [request, reply] = kind === "requests" ? [long, ""] : ["", long];
+      const names = ["first", "second", "third", "isolated"];
+      for (const name of names) b.cluster.onNodeRequest(name, () => reply);
+      for (const { cluster } of [a, b]) cluster.serving.isolateRequests("isolated");
+      // The second round shows that the first one has left nothing in the queue.
+      for (let round = 0; round < 2; round++) {
+        // The first call fills the lane, and the second call fills the shared queue.
+        const calls = names.map((name) => codeOf(a.cluster.requestNode("b", name, request)));
+        expect(await sim.settle(Promise.all(calls))).toEqual([
+          "resolved",
+          "resolved",
+          "backpressure",
+          "resolved",
+        ]);
+      }
+      await sim.stop();
+    },
+  );
 
   test("a request between nodes rejects with `too-large` if the request or its reply is too long", async () => {
     const { sim, a, b } = await three();

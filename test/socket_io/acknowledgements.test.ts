@@ -59,6 +59,14 @@ test("an acknowledgement that is too deeply nested to encode does not block late
   expect(received).toEqual([1, 2]);
 });
 
+test("an acknowledgement may be nested 256 levels deep, but no deeper", async () => {
+  const { send, finish, received } = await twoNodes();
+  const nested = (levels: number): unknown => JSON.parse("[".repeat(levels) + "]".repeat(levels));
+  for (const levels of [257, 256]) send(nested(levels));
+  await finish();
+  expect(received).toEqual([nested(256)]);
+});
+
 test("large acknowledgements are split across requests to stay within the request size limit", async () => {
   const { send, finish, batches } = await twoNodes();
   for (const bytes of [400_000, 400_000, 400_000, 2_000_000, 1]) send(Buffer.alloc(bytes));

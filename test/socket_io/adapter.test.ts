@@ -341,6 +341,28 @@ describe("acknowledgements of clients", () => {
     expect((await Promise.all(reports)).flat()).toHaveLength(20);
   });
 
+  test("neither a very long acknowledgement nor long requests of the application crowd out events", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, b] = servers.all;
+    const heard = heardBy([a], "news");
+    const long = "x".repeat(9_000_000);
+    a.cluster.onNodeRequest("long", () => "");
+    const report = a.io.to(b.socket.id).timeout(18_000).emitWithAck("report");
+    const { acks } = b.socket as unknown as { acks: Map<number, (value: string) => void> };
+    await until("the server expects the acknowledgement", () => acks.size === 1);
+    servers.hub.block("b", "a");
+    // The first request fills the lane, and the second one fills the application's queue.
+    const calls = [1, 2].map(() => b.cluster.requestNode("a", "long", long, { timeoutMs: 18_000 }));
+    for (const callback of acks.values()) callback(long);
+    await new Promise((resolve) => setImmediate(resolve));
+    b.io.to(a.socket.id).emit("news", "short");
+    await new Promise((resolve) => setImmediate(resolve));
+    servers.hub.heal();
+    await Promise.all([...calls, b.io.timeout(18_000).emitWithAck("settled")]);
+    expect(heard[0]?.length).toBe(1);
+    expect(await report).toHaveLength(1);
+  });
+
   test("a call with a timeout of 0 still reaches the other servers", async () => {
     await using servers = await three();
     const [a] = servers.all;
@@ -412,6 +434,34 @@ describe("sockets of other servers", () => {
     const { id } = await connected;
     const found = await a.io.of("/game").fetchSockets();
     expect(found.map((socket) => [socket.id, socket.handshake.auth])).toEqual([[id, {}]]);
+  });
+
+  test("fetchSockets() omits an `auth` of more than 256 levels, because encoding it could block the server", async () => {
+    await using servers = await three({ logger: silentLogger });
+    const [a, b, c] = servers.all;
+    const auth = (levels: number): object => JSON.parse(`${'{"a":'.repeat(levels)}0${"}".repeat(levels)}`);
+    b.socket.handshake.auth = auth(256);
+    c.socket.handshake.auth = auth(257);
+    const found = new Map((await a.io.fetchSockets()).map(({ id, handshake }) => [id, handshake.auth]));
+    expect([found.get(b.socket.id), found.get(c.socket.id)]).toEqual([auth(256), {}]);
+  });
+
+  test("a server stops encoding its sockets for fetchSockets() once they exceed 32 MiB", async () => {
+    const warnings: unknown[] = [];
+    await using servers = await three({
+      logger: { ...silentLogger, warn: (text) => void warnings.push(text) },
+    });
+    const [a, b, c] = servers.all;
+    const connected = new Promise<typeof b.socket>((resolve) => b.io.on("connection", resolve));
+    const other = connectTo(b.url);
+    let isEncoded = false;
+    b.socket.data = "x".repeat(33 * 1_048_576);
+    (await connected).data = { toJSON: () => isEncoded = true };
+    const found = await a.io.timeout(18_000).fetchSockets();
+    other.disconnect();
+    expect(found.map(({ id }) => id).sort()).toEqual([a.socket.id, c.socket.id].sort());
+    expect(isEncoded).toBe(false);
+    expect(warnings).toContain("answers of other Socket.IO servers are missing");
   });
 
   test("a client cannot hide from fetchSockets() by joining a room whose name is too deeply nested", async () => {

@@ -16,7 +16,13 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
   const batches: unknown[][] = [];
   const cluster: AdapterCluster = {
     nodeId: "a",
-    serving: { clock: systemClock, logger: silentLogger, random: systemRandom, beforeStop: () => {} },
+    serving: {
+      clock: systemClock,
+      logger: silentLogger,
+      random: systemRandom,
+      beforeStop: () => {},
+      isolateRequests: () => {},
+    },
     onNodeRequest: () => () => {},
     requestNode: () => Promise.resolve(""),
     requestNodes(_name, data) {

@@ -128,6 +128,7 @@ export class FakeCluster implements ServedCluster {
       replies: this.#replies ??= new Replies(this.clock),
       handling() {},
       beforeStop() {},
+      isolateRequests() {},
       channels: {
         subscribe: withoutChannels,
         paceSubscriptions: withoutChannels,
