@@ -21,8 +21,9 @@ const ANSWER_MS = 5_000;
  * `ANSWER_MS` for its Socket.IO servers, and its answer then needs time to arrive.
  */
 const ARRIVAL_MS = 500;
-/** The maximum total size of the sockets in one answer to `fetchSockets()`, in bytes. */
+/** The maximum total size of the sockets in one answer to `fetchSockets()`, unless `messageBytesMax` is higher. */
 const SOCKETS_BYTES_MAX = 33_554_432;
+const TOO_BUSY = "a server was too busy to finish in time";
 
 /** The parts of a Socket.IO namespace that the adapter uses. */
 export interface SocketIoNamespace {
@@ -218,19 +219,17 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
   /** Resolves with the matching sockets of all servers. Skips servers that do not answer in time. */
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     if (options.flags?.local === true) return await super.fetchSockets(options);
-    const others = this.#ask<Bytes[] | null>(
+    const others = this.#ask<Bytes[] | string>(
       { type: "fetch", to: targetOf(options) },
       timeoutOf(options.flags),
     );
     const own: unknown[] = await super.fetchSockets(options);
     const { answers } = await others;
     const { logger } = this.#cluster.serving;
-    const encoded = answers.flatMap((sockets) => sockets ?? []);
+    const encoded = answers.flatMap((answer) => typeof answer === "string" ? [] : answer);
     const decoded = await this.#servers.decodings.map(encoded, decodeValue, ANSWER_MS);
-    // On a busy node, the answer null can arrive before the timer of the request fires.
-    if (decoded === null || answers.includes(null)) {
-      logger.warn(ANSWERS_MISSING, { reason: "a server was too busy to finish in time" });
-    }
+    const reason = decoded === null ? TOO_BUSY : answers.find((answer) => typeof answer === "string");
+    if (reason !== undefined) logger.warn(ANSWERS_MISSING, { reason });
     return [...own, ...decoded ?? []];
   }
 
@@ -339,21 +338,20 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     return missing;
   }
 
-  /**
-   * Resolves with the encoded sockets, or with null if this node is too busy to answer in time. Rejects as soon as
-   * they exceed `SOCKETS_BYTES_MAX`, because clients with a long `auth` could make the answer take gigabytes.
-   */
-  async #fetch(to: Target, arrivedAt: number): Promise<Bytes[] | null> {
+  /** Resolves with the encoded sockets, or with the reason why this server cannot list them. */
+  async #fetch(to: Target, arrivedAt: number): Promise<Bytes[] | string> {
     const sockets = await super.fetchSockets(optionsOf(to));
+    const bytesMax = Math.max(SOCKETS_BYTES_MAX, this.#cluster.serving.messageBytesMax);
     let bytes = 0;
     const encode = (socket: RemoteSocket): Bytes[] => {
-      const encoded = this.#encoded(socket);
+      // Clients with a long `auth` could otherwise make the answer take gigabytes.
+      const encoded = bytes > bytesMax ? [] : this.#encoded(socket);
       bytes += encoded[0]?.byteLength ?? 0;
-      if (bytes <= SOCKETS_BYTES_MAX) return encoded;
-      throw new FlotillaError("too-large", "cannot answer fetchSockets(): the sockets take more than 32 MiB");
+      return encoded;
     };
     const encoded = await this.#servers.encodings.map(sockets, encode, timeoutOf(to.flags), arrivedAt);
-    return encoded?.flat() ?? null;
+    if (bytes > bytesMax) return `the sockets of a server take more than ${bytesMax} bytes`;
+    return encoded?.flat() ?? TOO_BUSY;
   }
 
   /**

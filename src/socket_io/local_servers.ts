@@ -67,6 +67,7 @@ export interface AdapterCluster
     readonly clock: Clock;
     readonly logger: Logger;
     readonly random: Random;
+    readonly messageBytesMax: number;
     /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
     beforeStop(flush: () => Promise<unknown>): void;
     /** Gives the requests with this name their own queue limits. */

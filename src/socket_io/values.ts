@@ -20,11 +20,12 @@ type Key = string | number;
 type Step = readonly [depth: number, key: Key, index?: number];
 
 /**
- * The binary parts of a value, and their positions in the value. Each part is stored once, and positions
+ * The JSON of a value, its binary parts, and their positions in the value. Each part is stored once, and positions
  * share their path prefixes. Otherwise, a 1 MB packet with thousands of references to one part could grow to
  * gigabytes.
  */
-interface Attachments {
+interface Encoding {
+  json: string;
   readonly indexes: Map<Binary, number>;
   readonly steps: Step[];
 }
@@ -34,12 +35,13 @@ interface Attachments {
  * preserved. Like Socket.IO, throws if the value cannot be serialized.
  */
 export function encodeValue(value: unknown): Bytes {
-  const attachments: Attachments = { indexes: new Map(), steps: [] };
-  const detached = hasBytes(value) ? detach(value, 0, "value", attachments) : value;
+  if (!hasBytes(value)) return encodeCbor([JSON.stringify({ value, steps: [] }), []]);
+  const encoding: Encoding = { json: "", indexes: new Map(), steps: [] };
+  write(plainOf(value), 0, "value", encoding);
   // Encodes `steps` as JSON, because CBOR could alter the property names in `steps`. An altered name could
   // make `decodeValue()` write to the wrong object, such as `Object.prototype`.
-  const json = JSON.stringify({ value: detached, steps: attachments.steps });
-  return encodeCbor([json, [...attachments.indexes.keys()].map(bytesOf)]);
+  const json = `{"value":${encoding.json},"steps":${JSON.stringify(encoding.steps)}}`;
+  return encodeCbor([json, [...encoding.indexes.keys()].map(bytesOf)]);
 }
 
 /** Reverses `encodeValue()`. Binary values are returned as Buffers, as in Socket.IO. */
@@ -68,37 +70,64 @@ export function checkDepth(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX
   if (levelsLeft === 0) {
     throw new FlotillaError("too-large", `cannot encode a value with more than ${CLIENT_DEPTH_MAX} levels`);
   }
-  for (const each of Array.isArray(plain) ? plain : Object.values(plain)) checkDepth(each, levelsLeft - 1);
+  for (const each of childrenOf(plain)) checkDepth(each, levelsLeft - 1);
 }
 
 function hasBytes(value: unknown): boolean {
   const plain = plainOf(value);
   if (typeof plain !== "object" || plain === null) return false;
-  return isBytes(plain) || (Array.isArray(plain) ? plain : Object.values(plain)).some(hasBytes);
+  return isBytes(plain) || childrenOf(plain).some(hasBytes);
+}
+
+/** Returns the elements or property values. On Bun, `Object.values()` is very slow for keys like "999". */
+function childrenOf(value: object): unknown[] {
+  return Array.isArray(value) ? value : Object.keys(value).map((key) => Reflect.get(value, key));
 }
 
 /**
- * Returns a copy of `value` with each binary value replaced by null. Adds the binary values to `attachments`.
+ * Appends the JSON of `plain`, a result of `plainOf()`, to `encoding`. Writes null for each binary value, and adds
+ * the value to the attachments. Does not stringify a copy, because V8 needs 12 kB to copy an object like `{"1023":0}`.
  */
-function detach(value: unknown, depth: number, key: Key, attachments: Attachments): unknown {
-  const plain = plainOf(value);
-  if (typeof plain !== "object" || plain === null) return plain;
-  const { indexes, steps } = attachments;
+function write(plain: unknown, depth: number, key: Key, encoding: Encoding): void {
+  if (typeof plain !== "object" || plain === null) {
+    encoding.json += JSON.stringify(plain) ?? "null";
+    return;
+  }
+  const { indexes, steps } = encoding;
   if (isBytes(plain)) {
     const index = indexes.get(plain) ?? indexes.size;
     indexes.set(plain, index);
     steps.push([depth, key, index]);
-    return null;
+    encoding.json += "null";
+    return;
   }
   const stepCount = steps.push([depth, key]);
-  const detachAt = (inner: Key, each: unknown): unknown => detach(each, depth + 1, inner, attachments);
-  // `plain.map()` would call the constructor of a subclass of Array, which may expect other arguments.
-  const copy = Array.isArray(plain)
-    ? Array.from(plain, (each, index) => detachAt(index, each))
-    : Object.fromEntries(Object.entries(plain).map(([inner, each]) => [inner, detachAt(inner, each)]));
+  if (Array.isArray(plain)) writeArray(plain, depth + 1, encoding);
+  else writeObject(plain, depth + 1, encoding);
   // Removes this object's `Step` if the object contains no binary value for `decodeValue()` to restore.
   if (steps.length === stepCount) steps.pop();
-  return copy;
+}
+
+function writeArray(array: readonly unknown[], depth: number, encoding: Encoding): void {
+  encoding.json += "[";
+  for (let index = 0; index < array.length; index++) {
+    if (index > 0) encoding.json += ",";
+    write(plainOf(array[index]), depth, index, encoding);
+  }
+  encoding.json += "]";
+}
+
+function writeObject(object: object, depth: number, encoding: Encoding): void {
+  let separator = "";
+  encoding.json += "{";
+  for (const key of Object.keys(object)) {
+    const plain = plainOf(Reflect.get(object, key));
+    if (plain === undefined || typeof plain === "function" || typeof plain === "symbol") continue;
+    encoding.json += `${separator}${JSON.stringify(key)}:`;
+    separator = ",";
+    write(plain, depth, key, encoding);
+  }
+  encoding.json += "}";
 }
 
 /** Calls `toJSON()` if the value has this method, as `JSON.stringify()` does. Buffers are left unchanged. */

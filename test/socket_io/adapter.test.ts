@@ -449,7 +449,7 @@ describe("sockets of other servers", () => {
   test("a server stops encoding its sockets for fetchSockets() once they exceed 32 MiB", async () => {
     const warnings: unknown[] = [];
     await using servers = await three({
-      logger: { ...silentLogger, warn: (text) => void warnings.push(text) },
+      logger: { ...silentLogger, warn: (_, fields) => void warnings.push(fields?.reason) },
     });
     const [a, b, c] = servers.all;
     const connected = new Promise<typeof b.socket>((resolve) => b.io.on("connection", resolve));
@@ -461,7 +461,14 @@ describe("sockets of other servers", () => {
     other.disconnect();
     expect(found.map(({ id }) => id).sort()).toEqual([a.socket.id, c.socket.id].sort());
     expect(isEncoded).toBe(false);
-    expect(warnings).toContain("answers of other Socket.IO servers are missing");
+    expect(warnings).toContain("the sockets of a server take more than 33554432 bytes");
+  });
+
+  test("a higher messageBytesMax lets fetchSockets() list sockets of more than 32 MiB", async () => {
+    await using servers = await three({ messageBytesMax: 40_000_000 });
+    const [a, b] = servers.all;
+    b.socket.data = "x".repeat(33 * 1_048_576);
+    expect(await a.io.timeout(18_000).fetchSockets()).toHaveLength(3);
   });
 
   test("a client cannot hide from fetchSockets() by joining a room whose name is too deeply nested", async () => {

@@ -20,6 +20,7 @@ function recorder(): { cluster: AdapterCluster; batches: unknown[][] } {
       clock: systemClock,
       logger: silentLogger,
       random: systemRandom,
+      messageBytesMax: 1_048_576,
       beforeStop: () => {},
       isolateRequests: () => {},
     },

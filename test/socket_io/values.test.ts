@@ -1,4 +1,5 @@
 import { Buffer } from "node:buffer";
+import process from "node:process";
 import { describe, expect, test } from "bun:test";
 import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 
@@ -22,6 +23,27 @@ describe("values that Socket.IO servers send each other", () => {
     });
     expect(copyOf(undefined)).toBe(undefined);
     expect(() => encodeValue([1n])).toThrow(TypeError);
+  });
+
+  test("values next to binary data arrive as if they had been sent as JSON", () => {
+    const omitted = [undefined, () => {}, Symbol("s"), { toJSON: () => undefined }];
+    const value = {
+      ...omitted,
+      list: [...omitted, null, NaN, -0, 1.5, true, '"\n\ud800', new Date(0), [], {}, new Array(2)],
+      'a "key"': { first: undefined, second: 2, third: undefined },
+    };
+    const bytes = Buffer.from([1]);
+    expect(copyOf([value, bytes])).toStrictEqual([JSON.parse(JSON.stringify(value)), bytes]);
+    expect(() => encodeValue([bytes, 1n])).toThrow();
+  });
+
+  test("encoding does not copy objects, because V8 needs 12 kB for each copy with a key like 1023", () => {
+    const objects: unknown = JSON.parse(`[${new Array(30_000).fill('{"1023":0}')}]`);
+    const before = process.memoryUsage().heapUsed;
+    let grown = NaN;
+    const probe = { toJSON: () => grown = process.memoryUsage().heapUsed - before };
+    encodeValue([new Uint8Array(1), objects, probe]);
+    expect(grown).toBeLessThan(150_000_000);
   });
 
   test("the named properties of an array are ignored as in JSON, even if they are circular", () => {
