@@ -154,7 +154,7 @@ export class Channel implements ClientChannel {
       stopSkipping();
       endLoading();
     };
-    // If the name or the options are invalid, `#ask` rejects without calling `onReply`. So `finally` calls it too.
+    // `finally` is needed because `#ask` does not call `onReply` if the name or the options are invalid.
     const asked = this.#ask(TOPIC.members, this.name, options, { onReply }).finally(onReply);
     const listed: Member[] = JSON.parse(await asked as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.

@@ -46,7 +46,7 @@ export interface StreamFeedback {
 
 /** One stream from the node: keeps the chunks that have arrived until the reader takes them. */
 export class Incoming implements IncomingStream {
-  /** Needed for Vue, as in `Client`. */
+  /** Keeps Vue's `ref()` from wrapping this object in a Proxy: see `Client`. */
   readonly [Symbol.toStringTag] = "IncomingStream";
   readonly id: number;
   readonly metadata: unknown;

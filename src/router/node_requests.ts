@@ -89,7 +89,7 @@ export class NodeRequests implements LinkService {
    * each node in order.
    */
   readonly #waiting = new Map<string, number>();
-  /** The topics for which `isolate()` was called. */
+  /** The topics that have their own queue limits: see `isolate()`. */
   readonly #isolated = new Set<string>();
   readonly #writer = new ByteWriter();
   #stopped = false;
@@ -135,7 +135,7 @@ export class NodeRequests implements LinkService {
     this.#isolated.add(topic);
   }
 
-  /** Returns a frame's group in the `FrameQueue`. Replies have their own, so that they cannot crowd out requests. */
+  /** Returns a frame's group in the `FrameQueue`. Replies are a separate group, so they cannot crowd out requests. */
   #groupOf(kind: "request" | "reply", topic: string): string {
     return this.#isolated.has(topic) ? `${kind} ${topic}` : kind;
   }

@@ -82,7 +82,10 @@ export interface Serving {
    * The Socket.IO adapter uses this to deliver its queued events.
    */
   beforeStop(flush: () => Promise<unknown>): void;
-  /** Gives the node-to-node requests with this name their own queue limits. The Socket.IO adapter uses this. */
+  /**
+   * Gives node-to-node requests named `name` a separate queue limit, and their replies too. The Socket.IO adapter
+   * uses this, so that long requests of the application cannot make it drop events.
+   */
   isolateRequests(name: string): void;
   /** The channel operations performed on behalf of this node's clients. */
   readonly channels: Pick<

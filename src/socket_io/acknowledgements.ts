@@ -32,8 +32,8 @@ interface Queue {
 
 /**
  * Passes the acknowledgements of clients on to the servers that wait for them. At most one batch is in flight to
- * each node, because acknowledgements share the node's request limit with the events. Otherwise, a client could
- * use up that limit, and the events would be dropped.
+ * each node. Otherwise, a burst could overflow the queue to that node, or use up the request limit that
+ * acknowledgements share with events.
  *
  * An acknowledgement waits for the events that its client's server has emitted before.
  */

@@ -70,7 +70,7 @@ export interface AdapterCluster
     readonly messageBytesMax: number;
     /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
     beforeStop(flush: () => Promise<unknown>): void;
-    /** Gives the requests with this name their own queue limits. */
+    /** Gives requests named `name` a separate queue limit, and their replies too. */
     isolateRequests(name: string): void;
   };
 }
@@ -130,7 +130,7 @@ export class LocalServers<Message> {
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
   readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
-  /** For each sending node, a promise that resolves when its newest batch in the backlog is handled or has failed. */
+  /** By nodeId. Each promise resolves when the latest batch from that node is handled, even if handling fails. */
   readonly #newestBatches = new Map<string, Promise<unknown>>();
   #stopListening: (() => void) | undefined;
   #lastId = 0;

@@ -61,8 +61,8 @@ export function decodeValue(encoded: Uint8Array): unknown {
 }
 
 /**
- * Throws if a client's value is nested too deeply. The time of `JSON.stringify()` can grow with size times depth, so
- * one value of 1 MB could block a server for more than 10 s.
+ * Throws if a client's value is nested too deeply. `JSON.stringify()` can take time proportional to size times depth,
+ * so one value of 1 MB could block a server for more than 10 s.
  */
 export function checkDepth(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX): void {
   const plain = plainOf(value);
@@ -79,14 +79,17 @@ function hasBytes(value: unknown): boolean {
   return isBytes(plain) || childrenOf(plain).some(hasBytes);
 }
 
-/** Returns the elements or property values. On Bun, `Object.values()` is very slow for keys like "999". */
+/**
+ * Returns the elements of an array, or the property values of an object. Avoids `Object.values()`, which is very slow
+ * on Bun for keys like "999".
+ */
 function childrenOf(value: object): unknown[] {
   return Array.isArray(value) ? value : Object.keys(value).map((key) => Reflect.get(value, key));
 }
 
 /**
- * Appends the JSON of `plain`, a result of `plainOf()`, to `encoding`. Writes null for each binary value, and adds
- * the value to the attachments. Does not stringify a copy, because V8 needs 12 kB to copy an object like `{"1023":0}`.
+ * Appends the JSON of `plain`, a result of `plainOf()`, to `encoding`. Writes null for each binary value, and records
+ * its position. Calling `JSON.stringify()` on a copy would be simpler, but V8 needs 12 kB to copy `{"1023":0}`.
  */
 function write(plain: unknown, depth: number, key: Key, encoding: Encoding): void {
   if (typeof plain !== "object" || plain === null) {

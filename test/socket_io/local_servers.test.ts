@@ -52,7 +52,7 @@ test("messages that are sent in the same turn of the event loop are batched into
   expect(batches).toEqual([[long, long], ["1", "2"], ["question"]]);
 });
 
-/** Returns a server whose requests are recorded in `batches`, and never answered. */
+/** Returns a server that never gets an answer. Its requests are recorded in `batches`. */
 function unanswered() {
   const clock = new SimClock();
   const { cluster, batches } = recorder();
