@@ -3,12 +3,18 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
 import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS, type LocalServers } from "./local_servers.ts";
+import { PacedQueue } from "./paced_queue.ts";
 import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** The name of the node-to-node requests that carry acknowledgements. */
 const REQUEST = "socket.io acks";
 /** The maximum total size of the acknowledgements that wait for one node, in bytes. */
 const WAITING_BYTES_MAX = 67_108_864;
+/**
+ * How long the node encodes acknowledgements before it yields to the event loop. A deeply nested value of 1 MB takes
+ * about 200 ms, so a few dozen hostile clients could otherwise block the node until its peers declare it down.
+ */
+const TURN_MS = 100;
 
 /** `eventId` is an id that `expect()` has returned, and `value` is encoded by `encodeValue()`. */
 type Acknowledgement = readonly [eventId: string, value: Bytes];
@@ -44,13 +50,19 @@ export class Acknowledgements {
   readonly #callbacks = new Map<string, (value: unknown, nodeId: string) => void>();
   /** By nodeId. Has no empty queues. */
   readonly #queues = new Map<string, Queue>();
+  /** Has one job for each acknowledgement that is not encoded yet. */
+  readonly #encodings: PacedQueue;
 
   constructor(cluster: AdapterCluster, events: Events) {
     this.#cluster = cluster;
     this.#events = events;
+    this.#encodings = new PacedQueue(cluster.serving.clock, TURN_MS);
     cluster.serving.isolateRequests(REQUEST);
     cluster.onNodeRequest(REQUEST, (batch, { nodeId }) => this.#receive(batch as Bytes, nodeId));
-    cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
+    cluster.serving.beforeStop(async () => {
+      await this.#encodings.caughtUp();
+      await Promise.all([...this.#queues.values()].map(({ sent }) => sent));
+    });
   }
 
   /**
@@ -67,8 +79,27 @@ export class Acknowledgements {
     this.#callbacks.delete(eventId);
   }
 
-  /** Queues a client's acknowledgement for node `nodeId`. Never throws. */
-  send(nodeId: string, eventId: string, value: unknown): void {
+  /**
+   * Queues a client's acknowledgement for node `nodeId`. Never throws. `deadline` is the `Clock.now()` after which
+   * that node no longer waits for it.
+   */
+  send(nodeId: string, eventId: string, value: unknown, deadline: number): void {
+    void this.#encodings.run(this.#timed(() => this.#addToBatch(nodeId, eventId, value), deadline));
+  }
+
+  /**
+   * Calls `encode` and yields the milliseconds that it took. Skips it after `deadline`, because values that arrive
+   * faster than they are encoded would otherwise fill the memory.
+   */
+  *#timed(encode: () => void, deadline: number): Generator<number, void> {
+    const { clock } = this.#cluster.serving;
+    const startedAt = clock.now();
+    if (startedAt > deadline) return this.#warn("the server was too busy to send them in time");
+    encode();
+    yield clock.now() - startedAt;
+  }
+
+  #addToBatch(nodeId: string, eventId: string, value: unknown): void {
     let encoded: Bytes;
     try {
       checkDepth(value);

@@ -63,7 +63,7 @@ export type Message =
     readonly to: Target;
     readonly eventId: string;
   }
-  /** The answer is a list of `RemoteSocket`, each encoded with `encodeValue()`, or null if too late. */
+  /** The answer is a list of `RemoteSocket`, each encoded with `encodeValue()`, or a reason for failure. */
   | { readonly type: "fetch"; readonly to: Target }
   /** Counts the servers. Each server answers with `true`. */
   | { readonly type: "count" };
@@ -322,6 +322,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #askClients({ packet, to, eventId }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
+    const deadline = this.#cluster.serving.clock.now() + timeoutOf(to.flags);
     // Visiting all sockets at each timeout would block a large server for seconds if thousands of events time out.
     const asked = super.fetchSockets(optionsOf(to));
     const end = this.#wait(timeoutOf(to.flags), () => {
@@ -331,7 +332,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       void asked.then((sockets) => sockets.forEach(({ acks }) => acks.delete(packet.id)));
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
-      this.#acknowledgements.send(nodeId, eventId, value);
+      this.#acknowledgements.send(nodeId, eventId, value, deadline);
       if (--missing === 0) end();
     });
     if (missing === 0) end();

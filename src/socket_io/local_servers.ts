@@ -234,7 +234,7 @@ export class LocalServers<Message> {
 
   /** Resolves when the messages that have reached this node so far are handled. */
   caughtUp(): Promise<void> {
-    return this.#backlog.run((function* () {})());
+    return this.#backlog.caughtUp();
   }
 
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */

@@ -1,6 +1,7 @@
 import { Buffer } from "node:buffer";
 import { expect, test } from "bun:test";
 import { decodeCbor } from "../../src/lib/cbor.ts";
+import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";
@@ -20,7 +21,20 @@ async function twoNodes() {
   const batches: number[] = [];
   /** Errors to inject. Each request removes the first error, if there is one, and rejects with it. */
   const failures: Error[] = [];
-  const { nodeId, serving, onNodeRequest, requestNodes } = b.cluster;
+  const { nodeId, onNodeRequest, requestNodes } = b.cluster;
+  let encodingMs = 0;
+  const clock: Clock = {
+    ...systemClock,
+    // Each turn takes simulated time, so that a shutdown can end before the last one.
+    timer: (ms, fire) => sim.clock.timer(ms + 200, fire),
+    now: () => encodingMs,
+  };
+  const serving = { ...b.cluster.serving, clock };
+  /** Returns a value that takes 200 ms to encode, and arrives as `name`. */
+  const slow = (name: string): unknown => {
+    let endsAt: number | undefined;
+    return { toJSON: () => (encodingMs = endsAt ??= encodingMs + 200, name) };
+  };
   const requestNode: AdapterCluster["requestNode"] = (to, topic, data, options) => {
     batches.push((decodeCbor(data as Uint8Array) as unknown[]).length);
     const failure = failures.shift();
@@ -33,12 +47,24 @@ async function twoNodes() {
   const receiver = new Acknowledgements(a.cluster, NO_EVENTS);
   const received: unknown[] = [];
   const eventId = receiver.expect((value) => void received.push(value));
-  const send = (value: unknown, id = eventId): void => sender.send("a", id, value);
+  const send = (value: unknown, { id = eventId, deadline = Infinity } = {}): void =>
+    sender.send("a", id, value, deadline);
   const finish = async (): Promise<void> => {
     await sim.settle(b.cluster.shutdown());
     await sim.stop();
   };
-  return { sender, receiver, send, finish, received, batches, failures, warnings };
+  return {
+    sender,
+    receiver,
+    send,
+    slow,
+    encodingMs: () => encodingMs,
+    finish,
+    received,
+    batches,
+    failures,
+    warnings,
+  };
 }
 
 test("acknowledgements that arrive while a request is in flight share the next request", async () => {
@@ -67,6 +93,25 @@ test("an acknowledgement may be nested 256 levels deep, but no deeper", async ()
   expect(received).toEqual([nested(256)]);
 });
 
+test("acknowledgements that are slow to encode take several turns, keep their order, and delay a shutdown", async () => {
+  const { send, slow, encodingMs, finish, received } = await twoNodes();
+  const names = Array.from({ length: 10 }, (_, number) => `slow ${number}`);
+  for (const value of [...names.map(slow), "fast"]) send(value);
+  expect(encodingMs()).toBe(200);
+  await finish();
+  expect(received).toEqual([...names, "fast"]);
+});
+
+test("an acknowledgement that waits beyond its deadline is dropped with a warning, and is never encoded", async () => {
+  const { send, slow, encodingMs, finish, received, warnings } = await twoNodes();
+  for (const name of ["first", "just in time", "late"]) send(slow(name), { deadline: 200 });
+  send("other event");
+  await finish();
+  expect(received).toEqual(["first", "just in time", "other event"]);
+  expect(encodingMs()).toBe(400);
+  expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
+});
+
 test("large acknowledgements are split across requests to stay within the request size limit", async () => {
   const { send, finish, batches } = await twoNodes();
   for (const bytes of [400_000, 400_000, 400_000, 2_000_000, 1]) send(Buffer.alloc(bytes));
@@ -81,8 +126,8 @@ test("a callback that throws or was forgotten does not affect the other acknowle
   });
   const forgotten = receiver.expect((value) => void received.push(value));
   receiver.forget(forgotten);
-  send(1, failing);
-  send(2, forgotten);
+  send(1, { id: failing });
+  send(2, { id: forgotten });
   send(3);
   await finish();
   expect(received).toEqual([3]);
@@ -101,7 +146,7 @@ test("if the node's queue refuses a request, a warning is logged, and later ackn
 test("acknowledgements are dropped with a warning while 64 MiB of them wait for the same node", async () => {
   const { sender, send, finish, received, warnings } = await twoNodes();
   const long = Buffer.alloc(34_000_000);
-  for (let count = 0; count < 2; count++) sender.send("gone", "event", long);
+  for (let count = 0; count < 2; count++) sender.send("gone", "event", long, Infinity);
   expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
   send(1);
   await finish();
