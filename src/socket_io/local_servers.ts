@@ -121,15 +121,15 @@ export class LocalServers<Message> {
    * The budget for unanswered `serverSideEmitWithAck` events. It is separate, so that a slow listener cannot use up
    * the budget of all other messages.
    */
-  readonly listenerBudget: ByteBudget = new ByteBudget(UNANSWERED_BYTES_MAX);
+  readonly listenerBudget: ByteBudget;
   readonly #cluster: AdapterCluster;
   readonly #byName = new Map<string, Map<number, LocalNamespace<Message>>>();
-  readonly #unanswered = new ByteBudget(UNANSWERED_BYTES_MAX);
+  readonly #unanswered: ByteBudget;
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
   /** Has one job for each received batch that is not handled completely. */
   readonly #backlog: PacedQueue;
-  readonly #backlogBudget = new ByteBudget(BACKLOG_BYTES_MAX);
+  readonly #backlogBudget: ByteBudget;
   /** By nodeId. Each promise resolves when the latest batch from that node is handled, even if handling fails. */
   readonly #newestBatches = new Map<string, Promise<unknown>>();
   #stopListening: (() => void) | undefined;
@@ -142,6 +142,12 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
+    // With a raised `messageBytesMax`, one long event must leave room for the events that follow it.
+    const budgetOf = (bytesMax: number): ByteBudget =>
+      new ByteBudget(Math.max(bytesMax, 2 * cluster.serving.messageBytesMax));
+    this.#unanswered = budgetOf(UNANSWERED_BYTES_MAX);
+    this.listenerBudget = budgetOf(UNANSWERED_BYTES_MAX);
+    this.#backlogBudget = budgetOf(BACKLOG_BYTES_MAX);
     this.encodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
     this.decodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);

@@ -178,9 +178,12 @@ test("a burst of events for many clients is handled over several turns of the ev
  * Returns a function that passes a batch of messages from another node to `local`, and returns the outcome. The
  * receiving node reads the time from `now`.
  */
-function receiver(local: LocalNamespace<string>, now = () => 0): (...messages: string[]) => Promise<string> {
+function receiver(
+  local: LocalNamespace<string>,
+  { now = (): number => 0, messageBytesMax = 1_048_576 } = {},
+): (...messages: string[]) => Promise<string> {
   const { cluster } = recorder();
-  const serving = { ...cluster.serving, clock: { ...systemClock, now } };
+  const serving = { ...cluster.serving, messageBytesMax, clock: { ...systemClock, now } };
   let handle: (data: Bytes, from: { nodeId: string }) => unknown = () => {};
   const onNodeRequest: AdapterCluster["onNodeRequest"] = (_, handler) => (handle = handler, () => {});
   new LocalServers<string>({ ...cluster, serving, onNodeRequest }).join(local);
@@ -195,6 +198,15 @@ test("a node drops the events of other servers while 32 MiB of them wait for the
   const send = (): Promise<string> => receive("x".repeat(12_000_000));
   expect(await Promise.all([send(), send(), send()])).toEqual(["resolved", "resolved", "backpressure"]);
   expect(await send()).toBe("resolved");
+});
+
+test("with a raised messageBytesMax, an event of 40 MB leaves room for the next one", async () => {
+  const local = { namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 };
+  const receive = receiver(local, { messageBytesMax: 50_000_000 });
+  expect(await Promise.all([receive("x".repeat(40_000_000)), receive("short")])).toEqual([
+    "resolved",
+    "resolved",
+  ]);
 });
 
 test("the memory overhead of each waiting batch counts towards the limit for waiting events", async () => {
@@ -224,7 +236,7 @@ test("events that affect no local client also count towards the budget of a turn
 test("a burst of events with slow listeners is handled over several turns of the event loop", async () => {
   let received = 0;
   // Each listener takes 60 ms.
-  const receive = receiver({ namespace: "/", receive: () => void received++ }, () => received * 60);
+  const receive = receiver({ namespace: "/", receive: () => void received++ }, { now: () => received * 60 });
   const outcome = receive("1", "2", "3");
   expect(received).toBe(2);
   await outcome;
