@@ -12,7 +12,7 @@ import {
   type LocalNamespace,
   type LocalServers,
 } from "./local_servers.ts";
-import { checkDepth, decodeValue, encodeValue } from "./values.ts";
+import { checkAndMeasure, decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
 const ANSWER_MS = 5_000;
@@ -322,7 +322,6 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
    */
   #askClients({ packet, to, eventId }: Message & { type: "broadcastWithAck" }, nodeId: string): number {
     let missing = 0;
-    const deadline = this.#cluster.serving.clock.now() + timeoutOf(to.flags);
     // Visiting all sockets at each timeout would block a large server for seconds if thousands of events time out.
     const asked = super.fetchSockets(optionsOf(to));
     const end = this.#wait(timeoutOf(to.flags), () => {
@@ -332,7 +331,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       void asked.then((sockets) => sockets.forEach(({ acks }) => acks.delete(packet.id)));
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
-      this.#acknowledgements.send(nodeId, eventId, value, deadline);
+      this.#acknowledgements.send(nodeId, eventId, value);
       if (--missing === 0) end();
     });
     if (missing === 0) end();
@@ -363,7 +362,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     // The client chooses `auth`. Without the second attempt, it could hide by nesting `auth` too deeply.
     for (const auth of [handshake.auth, {}]) {
       try {
-        checkDepth(auth);
+        checkAndMeasure(auth);
         // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
         const shared = { ...handshake, auth, sessionStore: undefined };
         return [encodeValue({ id, handshake: shared, rooms: [...rooms].map(encodableName), data })];

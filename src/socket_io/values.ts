@@ -4,8 +4,12 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { FlotillaError } from "../lib/errors.ts";
 
-/** How many levels a value from a client may have: see `checkDepth()`. */
+/** How many levels a value from a client may have: see `checkAndMeasure()`. */
 const CLIENT_DEPTH_MAX = 256;
+/** Roughly how much memory an object or array takes without its contents. */
+const OBJECT_BYTES = 56;
+/** Roughly how much memory any other element or property takes. */
+const SLOT_BYTES = 8;
 
 type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
@@ -61,16 +65,22 @@ export function decodeValue(encoded: Uint8Array): unknown {
 }
 
 /**
- * Throws if a client's value is nested too deeply. `JSON.stringify()` can take time proportional to size times depth,
- * so one value of 1 MB could block a server for more than 10 s.
+ * Estimates how many bytes of memory a client's value takes. Throws if the value is nested too deeply:
+ * `JSON.stringify()` can take time proportional to size times depth, so one value of 1 MB could block a server for
+ * more than 10 s.
  */
-export function checkDepth(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX): void {
+export function checkAndMeasure(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX): number {
   const plain = plainOf(value);
-  if (typeof plain !== "object" || plain === null || isBytes(plain)) return;
+  if (typeof plain === "string") return SLOT_BYTES + plain.length;
+  if (typeof plain !== "object" || plain === null) return SLOT_BYTES;
+  if (isBytes(plain)) return OBJECT_BYTES + plain.byteLength;
   if (levelsLeft === 0) {
     throw new FlotillaError("too-large", `cannot encode a value with more than ${CLIENT_DEPTH_MAX} levels`);
   }
-  for (const each of childrenOf(plain)) checkDepth(each, levelsLeft - 1);
+  let bytes = OBJECT_BYTES;
+  if (!Array.isArray(plain)) { for (const key of Object.keys(plain)) bytes += key.length; }
+  for (const each of childrenOf(plain)) bytes += checkAndMeasure(each, levelsLeft - 1);
+  return bytes;
 }
 
 function hasBytes(value: unknown): boolean {

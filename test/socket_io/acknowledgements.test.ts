@@ -30,10 +30,10 @@ async function twoNodes() {
     now: () => encodingMs,
   };
   const serving = { ...b.cluster.serving, clock };
-  /** Returns a value that takes 200 ms to encode, and arrives as `name`. */
-  const slow = (name: string): unknown => {
-    let endsAt: number | undefined;
-    return { toJSON: () => (encodingMs = endsAt ??= encodingMs + 200, name) };
+  /** Returns a value that arrives as `text`. Measuring it takes no time, but encoding it takes 200 ms. */
+  const slow = (text: string): unknown => {
+    let calls = 0;
+    return { toJSON: () => (encodingMs += ++calls === 2 ? 200 : 0, text) };
   };
   const requestNode: AdapterCluster["requestNode"] = (to, topic, data, options) => {
     batches.push((decodeCbor(data as Uint8Array) as unknown[]).length);
@@ -47,8 +47,7 @@ async function twoNodes() {
   const receiver = new Acknowledgements(a.cluster, NO_EVENTS);
   const received: unknown[] = [];
   const eventId = receiver.expect((value) => void received.push(value));
-  const send = (value: unknown, { id = eventId, deadline = Infinity } = {}): void =>
-    sender.send("a", id, value, deadline);
+  const send = (value: unknown, id = eventId): void => sender.send("a", id, value);
   const finish = async (): Promise<void> => {
     await sim.settle(b.cluster.shutdown());
     await sim.stop();
@@ -93,23 +92,33 @@ test("an acknowledgement may be nested 256 levels deep, but no deeper", async ()
   expect(received).toEqual([nested(256)]);
 });
 
-test("acknowledgements that are slow to encode take several turns, keep their order, and delay a shutdown", async () => {
+test("long acknowledgements are encoded over several turns, in order, and a shutdown waits for them", async () => {
   const { send, slow, encodingMs, finish, received } = await twoNodes();
-  const names = Array.from({ length: 10 }, (_, number) => `slow ${number}`);
-  for (const value of [...names.map(slow), "fast"]) send(value);
+  const texts = Array.from({ length: 10 }, (_, number) => String(number).repeat(70_000));
+  for (const text of texts) send(slow(text));
   expect(encodingMs()).toBe(200);
   await finish();
-  expect(received).toEqual([...names, "fast"]);
+  expect(received).toEqual(texts);
 });
 
-test("an acknowledgement that waits beyond its deadline is dropped with a warning, and is never encoded", async () => {
-  const { send, slow, encodingMs, finish, received, warnings } = await twoNodes();
-  for (const name of ["first", "just in time", "late"]) send(slow(name), { deadline: 200 });
-  send("other event");
-  await finish();
-  expect(received).toEqual(["first", "just in time", "other event"]);
-  expect(encodingMs()).toBe(400);
+test("long acknowledgements are dropped while the waiting ones take 256 MiB, but short ones still arrive", async () => {
+  const { send, slow, finish, received, warnings } = await twoNodes();
+  const first = "x".repeat(70_000);
+  send(slow(first));
+  // Each reference counts, so this value fills the budget without taking the memory.
+  const references = Array<Buffer>(300).fill(Buffer.alloc(1_000_000));
+  for (const value of [references, "y".repeat(70_000), "short"]) send(value);
   expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
+  await finish();
+  expect(received.map((value) => (value as string).length)).toEqual([70_000, "short".length, 300]);
+});
+
+test("an encoded acknowledgement no longer counts towards the limit for long ones", async () => {
+  const { send, finish, received } = await twoNodes();
+  const references = Array<Buffer>(300).fill(Buffer.alloc(1_000_000));
+  for (let count = 0; count < 2; count++) send(references);
+  await finish();
+  expect(received).toHaveLength(2);
 });
 
 test("large acknowledgements are split across requests to stay within the request size limit", async () => {
@@ -126,8 +135,8 @@ test("a callback that throws or was forgotten does not affect the other acknowle
   });
   const forgotten = receiver.expect((value) => void received.push(value));
   receiver.forget(forgotten);
-  send(1, { id: failing });
-  send(2, { id: forgotten });
+  send(1, failing);
+  send(2, forgotten);
   send(3);
   await finish();
   expect(received).toEqual([3]);
@@ -146,7 +155,7 @@ test("if the node's queue refuses a request, a warning is logged, and later ackn
 test("acknowledgements are dropped with a warning while 64 MiB of them wait for the same node", async () => {
   const { sender, send, finish, received, warnings } = await twoNodes();
   const long = Buffer.alloc(34_000_000);
-  for (let count = 0; count < 2; count++) sender.send("gone", "event", long, Infinity);
+  for (let count = 0; count < 2; count++) sender.send("gone", "event", long);
   expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
   send(1);
   await finish();

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { describe, expect, test } from "bun:test";
-import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
+import { checkAndMeasure, decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 
 const copyOf = (value: unknown): unknown => decodeValue(encodeValue(value));
 
@@ -137,4 +137,13 @@ describe("values that Socket.IO servers send each other", () => {
       expect(JSON.stringify(arrived)).toBe(JSON.stringify(value));
     }
   });
+});
+
+test("the estimated memory of a value covers its objects, keys, texts and bytes", () => {
+  const long = "x".repeat(100_000);
+  const objects = Array.from({ length: 2_000 }, () => []);
+  for (const value of [objects, { [long]: 0 }, [long], { bytes: Buffer.from(long) }]) {
+    expect(checkAndMeasure(value)).toBeGreaterThan(100_000);
+    expect(checkAndMeasure(value)).toBeLessThan(120_000);
+  }
 });
