@@ -1,7 +1,7 @@
 /** Runs a node as a process, for `examples/node.ts` and `examples/witness.ts`. */
 import { hostname } from "node:os";
 import process from "node:process";
-import type { ClusterOptions, Listener, Logger } from "../mod.ts";
+import type { ClusterOptions, DrainOptions, Listener, Logger } from "../mod.ts";
 import { type NodeSettings, parseFlags } from "./node_flags.ts";
 
 const PORT_DEFAULT = 8080;
@@ -44,8 +44,8 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
     cluster.on("fatal", ({ message }) => fail(1, message));
     cluster.on("drain", ({ left, moved, batch }) => log.info("clients move", { batch, moved, left }));
     let listener: Listener | undefined = undefined;
-    const leave = async ({ force }: { force: boolean }): Promise<void> => {
-      const { moved, refused, timedOut, ms } = await cluster.shutdown({ force });
+    const leave = async (options: DrainOptions): Promise<void> => {
+      const { moved, refused, timedOut, ms } = await cluster.shutdown(options);
       await listener?.close();
       const others = [[refused, "found no other node"], [timedOut, "did not arrive in time"]] as const;
       const rest = others.filter(([count]) => count > 0).map(([count, what]) => `, ${count} ${what}`).join(
@@ -62,7 +62,7 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
       process.on(signal, () => {
         if (signalled) process.exit(SECOND_SIGNAL_EXIT);
         signalled = true;
-        leave({ force: false }).catch((thrown) => fail(1, String(thrown)));
+        leave({}).catch((thrown) => fail(1, String(thrown)));
       });
     }
     listener = await serve(cluster, {

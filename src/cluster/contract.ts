@@ -108,6 +108,12 @@ export interface DrainOptions {
    * clients are redirected at once, as with `force`.
    */
   readonly deadlineMs?: number | undefined;
+  /**
+   * How long the node answers `/readyz` with 503 before it moves its clients, in milliseconds. Default 0. Set it to
+   * the time that a load balancer needs to notice, or the balancer may send the clients back to this node. The time
+   * is part of `deadlineMs`. A call that joins a running drain ignores it.
+   */
+  readonly noticeMs?: number | undefined;
   /** Aborting this signal redirects the remaining clients at once, as `force` does. */
   readonly signal?: AbortSignal | undefined;
 }

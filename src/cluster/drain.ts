@@ -32,27 +32,35 @@ const PATIENCE_MS = 5_000;
 /** The default of `DrainOptions.deadlineMs`. */
 const DEADLINE_MS_DEFAULT = 30_000;
 
+const DURATION: OptionRules<DrainOptions>["deadlineMs"] = [
+  (value) => typeof value === "number" && value >= 0 && value <= TIMER_MS_MAX,
+  `milliseconds from 0 to ${TIMER_MS_MAX}`,
+];
+
 const OPTION_RULES: OptionRules<DrainOptions> = {
   force: [oneOf(true, false), "true or false"],
-  deadlineMs: [
-    (value) => typeof value === "number" && value >= 0 && value <= TIMER_MS_MAX,
-    `milliseconds from 0 to ${TIMER_MS_MAX}`,
-  ],
+  deadlineMs: DURATION,
+  noticeMs: DURATION,
   signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
 };
 
+/** `DrainOptions` with the defaults applied. */
+export interface DrainSettings {
+  readonly force: boolean;
+  readonly deadlineMs: number;
+  readonly noticeMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
 /** Checks the options and applies the defaults. `action` appears in error messages: "cannot <action>". */
-export function resolveDrainOptions(
-  action: string,
-  options: DrainOptions,
-): { readonly force: boolean; readonly deadlineMs: number; readonly signal: AbortSignal | undefined } {
+export function resolveDrainOptions(action: string, options: DrainOptions): DrainSettings {
   if (typeof (options as unknown) !== "object" || options === null) {
     const rule = "the options must be an object such as { force: true }";
     throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}, not ${shown(options)}`);
   }
   checkOptions<DrainOptions>(options, OPTION_RULES);
-  const { force = false, deadlineMs = DEADLINE_MS_DEFAULT, signal } = options;
-  return { force, deadlineMs, signal };
+  const { force = false, deadlineMs = DEADLINE_MS_DEFAULT, noticeMs = 0, signal } = options;
+  return { force, deadlineMs, noticeMs, signal };
 }
 
 /** The node components that a drain uses. */
@@ -137,10 +145,10 @@ export class Drain {
    * are left at the deadline. A call during a drain joins that drain, and the earlier of the two deadlines
    * applies.
    */
-  run(deadlineMs: number, isShutdown: boolean): Promise<DrainReport> {
+  run({ deadlineMs, noticeMs }: DrainSettings, isShutdown: boolean): Promise<DrainReport> {
     this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + deadlineMs);
     this.#isShutdown ||= isShutdown;
-    return this.#running ??= this.#run().finally(() => {
+    return this.#running ??= this.#run(noticeMs).finally(() => {
       this.#running = undefined;
       // The deadline of a shutdown also applies to `awaitSentMessages()`.
       if (!this.#isShutdown) this.#deadline = Infinity;
@@ -160,7 +168,7 @@ export class Drain {
     );
   }
 
-  async #run(): Promise<DrainReport> {
+  async #run(noticeMs: number): Promise<DrainReport> {
     const { clock, directory, redirects, statuses, streams } = this.#parts;
     const startedAt = clock.now();
     // Does not wait for clients that an earlier drain redirected and that never reconnected.
@@ -170,6 +178,7 @@ export class Drain {
     statuses.own = { ...statuses.own, draining: true };
     await this.#until(startedAt + ANNOUNCE_MS_MAX, this.#acknowledged());
     if (!this.#isOver) await this.#handOver(Math.min(HAND_OVER_MS_MAX, this.#deadline - clock.now()));
+    await this.#until(startedAt + noticeMs, () => false);
     while (!this.#isOver) {
       const batch = this.#nextBatch();
       if (batch.length > 0) {

@@ -35,7 +35,7 @@ import type {
   ListOptions,
   RejectionKind,
 } from "./contract.ts";
-import { Drain, type DrainParts, resolveDrainOptions } from "./drain.ts";
+import { Drain, type DrainParts, type DrainSettings, resolveDrainOptions } from "./drain.ts";
 import { ConnectionHealth } from "./health.ts";
 import { Joining } from "./joining.ts";
 import { NodeStatuses, STATUS_PORT } from "./node_status.ts";
@@ -240,7 +240,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return await this.#leave(
       "shut down",
       options,
-      (force, deadlineMs) => this.#stopping ??= this.#shutdown(force, deadlineMs),
+      (settings) => this.#stopping ??= this.#shutdown(settings),
     );
   }
 
@@ -254,7 +254,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return await this.#leave(
       "drain this node",
       options,
-      (_, deadlineMs) => this.#drain.run(deadlineMs, false),
+      (settings) => this.#drain.run(settings, false),
     );
   }
 
@@ -637,15 +637,16 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   async #leave(
     action: string,
     options: DrainOptions,
-    leave: (force: boolean, deadlineMs: number) => Promise<DrainReport>,
+    leave: (settings: DrainSettings) => Promise<DrainReport>,
   ): Promise<DrainReport> {
-    const { force, deadlineMs, signal } = resolveDrainOptions(action, options);
+    const settings = resolveDrainOptions(action, options);
+    const { force, signal } = settings;
     const drain = this.#drain;
     const hurry = (): void => drain.hurry();
     if (force || signal?.aborted === true) hurry();
     signal?.addEventListener("abort", hurry, { once: true });
     try {
-      return await leave(force, deadlineMs);
+      return await leave(settings);
     } finally {
       signal?.removeEventListener("abort", hurry);
     }
@@ -666,14 +667,14 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return raft;
   }
 
-  async #shutdown(force: boolean, deadlineMs: number): Promise<DrainReport> {
+  async #shutdown(settings: DrainSettings): Promise<DrainReport> {
     const { links, directory, router, raft } = this.#parts;
     if (this.#state === "running") this.#state = "leaving";
-    const report = await this.#drain.run(deadlineMs, true);
+    const report = await this.#drain.run(settings, true);
     this.#state = "stopped";
     this.#health?.cancel();
     this.#rebalance?.stop();
-    if (!force) await raft?.leave();
+    if (!settings.force) await raft?.leave();
     router.stop();
     // Ends the pending lookups. If the router were still running, it would report their messages as `not-found`.
     this.#joining.stop();

@@ -256,5 +256,5 @@ export interface RouteOptions {
   /** Additional API tokens, each mapped to its scope, for example `{ [token]: "send" }`. */
   readonly apiTokens?: Readonly<Record<string, ApiRight>>;
   /** Called for `POST /api/shutdown`. Default: `cluster.shutdown()`. */
-  readonly shutdown?: (options: { force: boolean }) => Promise<unknown>;
+  readonly shutdown?: (options: { force: boolean; noticeMs: number }) => Promise<unknown>;
 }

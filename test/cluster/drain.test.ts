@@ -97,6 +97,28 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
+  test("with noticeMs, the node is unready at once, but keeps its clients for that long", async () => {
+    const { sim, crowd, nodes: [a] } = await three(61);
+    const sink = crowd.connect(a, "ann");
+    const leaving = a.cluster.shutdown({ noticeMs: 5_000 });
+    expect(a.cluster.ready).toBe(false);
+    await sim.clock.advance(4_900);
+    expect(sink.closedWith).toBeUndefined();
+    await sim.clock.advance(200);
+    expect(crowd.told.get("ann")).toMatchObject([{ code: 1001 }]);
+    expect(await sim.settle(leaving)).toMatchObject({ moved: 1 });
+    await sim.stop();
+  });
+
+  test("the deadline ends a longer noticeMs", async () => {
+    const { sim, crowd, nodes: [a] } = await three(61);
+    crowd.connect(a, "ann");
+    const { ms } = await sim.settle(a.cluster.drain({ noticeMs: 60_000, deadlineMs: 1_000 }));
+    expect(ms).toBeLessThan(1_100);
+    expect(crowd.told.get("ann")).toMatchObject([{ code: 1001 }]);
+    await sim.stop();
+  });
+
   test("shutdown sends more clients to the node with fewer connections", async () => {
     const { sim, crowd, nodes: [a, b] } = await three(62);
     for (let index = 0; index < 1_000; index++) crowd.connect(b, `old-${index}`);

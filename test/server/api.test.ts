@@ -362,23 +362,23 @@ describe("requests to leave the cluster", () => {
     await until("the cluster leaves", () => cluster.shutdowns.length === 1);
     expect((await ask(cluster, "POST /api/shutdown", { init: { body: '{"force":true}' } })).status).toBe(202);
     await until("the cluster leaves by force", () => cluster.shutdowns.length === 2);
-    expect(cluster.shutdowns).toEqual([{ force: false }, { force: true }]);
+    expect(cluster.shutdowns).toEqual([{ force: false, noticeMs: 0 }, { force: true, noticeMs: 0 }]);
   });
 
   test("POST /api/drain moves the clients away without a shutdown, and DELETE /api/drain cancels the drain", async () => {
-    expect(await ask(cluster, "POST /api/drain")).toMatchObject({
+    expect(await ask(cluster, "POST /api/drain", { init: { body: '{"noticeMs":8000}' } })).toMatchObject({
       status: 202,
       body: { status: "draining" },
     });
     await until("the drain begins", () => cluster.drains.length === 1);
     expect((await ask(cluster, "DELETE /api/drain")).status).toBe(200);
-    expect(cluster.drains).toEqual([{ force: false }, "ended"]);
+    expect(cluster.drains).toEqual([{ force: false, noticeMs: 8_000 }, "ended"]);
   });
 
-  test("POST /api/shutdown answers 400 if `force` is not a boolean", async () => {
-    expect((await ask(cluster, "POST /api/shutdown", { init: { body: '{"force":"yes"}' } })).status).toBe(
-      400,
-    );
+  test("POST /api/shutdown answers 400 if `force` or `noticeMs` is invalid", async () => {
+    for (const body of ['{"force":"yes"}', '{"noticeMs":"5"}', '{"noticeMs":-1}', '{"noticeMs":1e99}']) {
+      expect((await ask(cluster, "POST /api/shutdown", { init: { body } })).status).toBe(400);
+    }
   });
 
   test("POST /api/shutdown calls the option `shutdown`, if it is set, instead of the cluster's shutdown()", async () => {

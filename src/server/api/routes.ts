@@ -1,5 +1,6 @@
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { Hono, type HonoApp } from "../../lib/hono.ts";
+import { TIMER_MS_MAX } from "../../lib/limits.ts";
 import type { ServerBindings } from "../contract.ts";
 import { errorResponse, thrownResponse } from "../errors.ts";
 import type { RouteOptions, ServedCluster } from "../serving.ts";
@@ -94,19 +95,23 @@ async function leave(
   c: HttpContext,
   cluster: ServedCluster,
   status: string,
-  start: (options: { force: boolean }) => Promise<unknown>,
+  start: (options: { force: boolean; noticeMs: number }) => Promise<unknown>,
 ): Promise<Response> {
   const { clock, logger } = cluster.serving;
   const body = await readBody(c.req.raw, DRAIN_BODY_BYTES_MAX, clock);
   if (body instanceof Response) return body;
-  const { force = false } = body.byteLength === 0 ? {} : parseJson(body);
+  const { force = false, noticeMs = 0 } = body.byteLength === 0 ? {} : parseJson(body);
   if (typeof force !== "boolean") {
     throw new FlotillaError("malformed", `force must be true or false, not ${shown(force)}`);
+  }
+  if (typeof noticeMs !== "number" || noticeMs < 0 || noticeMs > TIMER_MS_MAX) {
+    const rule = `milliseconds from 0 to ${TIMER_MS_MAX}`;
+    throw new FlotillaError("malformed", `noticeMs must be ${rule}, not ${shown(noticeMs)}`);
   }
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
   clock.timer(0, () => {
     // `start` may be the application's `shutdown` option, which may throw synchronously or return no promise.
-    Promise.resolve({ force }).then(start)
+    Promise.resolve({ force, noticeMs }).then(start)
       .catch((thrown) => logger.error(`the request ${c.req.path} failed`, describeThrown(thrown)));
   });
   return c.json({ status }, 202);
