@@ -42,8 +42,8 @@ export function encodeValue(value: unknown): Bytes {
   if (!hasBytes(value)) return encodeCbor([JSON.stringify({ value, steps: [] }), []]);
   const encoding: Encoding = { json: "", indexes: new Map(), steps: [] };
   write(plainOf(value), 0, "value", encoding);
-  // Encodes `steps` as JSON, because CBOR could alter the property names in `steps`. An altered name could
-  // make `decodeValue()` write to the wrong object, such as `Object.prototype`.
+  // Encodes `steps` as JSON, because CBOR could alter the property names in `steps`. `decodeValue()`
+  // would then not find the property.
   const json = `{"value":${encoding.json},"steps":${JSON.stringify(encoding.steps)}}`;
   return encodeCbor([json, [...encoding.indexes.keys()].map(bytesOf)]);
 }
@@ -57,11 +57,18 @@ export function decodeValue(encoded: Uint8Array): unknown {
   const root = JSON.parse(json) as { value?: unknown; steps: Step[] };
   const parents: unknown[] = [root];
   for (const [depth, key, index] of root.steps) {
-    const parent = parents[depth] as Record<Key, unknown>;
-    if (index === undefined) parents[depth + 1] = parent[key];
-    else parent[key] = buffers[index];
+    // A step may not match the value, because V8's `JSON.parse()` misreads some keys with escapes
+    // (nodejs/node#63785). A client could use that to make a step lead to `Object.prototype`.
+    const child = ownProperty(parents[depth], key);
+    if (index === undefined) parents[depth + 1] = child;
+    else if (child === null) (parents[depth] as Record<Key, unknown>)[key] = buffers[index];
   }
   return root.value;
+}
+
+function ownProperty(parent: unknown, key: Key): unknown {
+  const isOwn = typeof parent === "object" && parent !== null && Object.hasOwn(parent, key);
+  return isOwn ? Reflect.get(parent, key) : undefined;
 }
 
 /**

@@ -1404,6 +1404,14 @@ const GUARANTEES: readonly Guard[] = [
     testName: "an object that only inherits from a Buffer is refused before its toJSON() runs",
   },
   {
+    harm: "a Socket.IO client writes to Object.prototype of another server",
+    file: "src/socket_io/values.ts",
+    guard: "ownProperty(parents[depth], key);",
+    instead: "index === undefined ? Object(parents[depth])[key] : null;",
+    testFile: "test/socket_io/values.test.ts",
+    testName: "a position of bytes that does not match the value is ignored",
+  },
+  {
     harm: "a burst of long Socket.IO acknowledgements overflows the queue to the calling server",
     file: "src/socket_io/acknowledgements.ts",
     guard: "queue.sent.then(",

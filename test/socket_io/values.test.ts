@@ -1,6 +1,7 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { describe, expect, test } from "bun:test";
+import { encodeCbor } from "../../src/lib/cbor.ts";
 import { checkAndMeasure, decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 
 const copyOf = (value: unknown): unknown => decodeValue(encodeValue(value));
@@ -146,4 +147,30 @@ test("the estimated memory of a value covers its objects, keys, texts and bytes"
     expect(checkAndMeasure(value)).toBeGreaterThan(100_000);
     expect(checkAndMeasure(value)).toBeLessThan(120_000);
   }
+});
+
+describe("a value whose keys JSON.parse() gets wrong, as V8 does for some keys with escapes", () => {
+  test("bytes that a client has put below __proto__ or constructor never reach Object.prototype", () => {
+    for (const path of ['{"__proto__":{"isAdmin":null}}', '{"constructor":{"prototype":{"isAdmin":null}}}']) {
+      // After the keys of `x`, V8 reads the first escaped key of `y` as the wrong one, and the second as the first.
+      const x = String.raw`[{"a":0,"\u005c\u005c":{},"\u005cn":{}}]`;
+      const y = String.raw`[{"a":0,"\u005cn":${path},"\u000ax":{}}]`;
+      const withBytes = (key: string, value: unknown): unknown =>
+        key === "isAdmin" ? Buffer.from("yes") : value;
+      copyOf(JSON.parse(`{"x":${x},"y":${y}}`, withBytes));
+      expect(Reflect.get({}, "isAdmin")).toBeUndefined();
+    }
+  });
+
+  test("a position of bytes that does not match the value is ignored", () => {
+    const value = { list: [1], text: "a", empty: {} };
+    const paths = [["empty", "__proto__", "isAdmin"], ["list", "length"], ["text", 0], ["missing", "a", "b"]];
+    for (const path of paths) {
+      const steps = ["value", ...path].map((key, depth) =>
+        depth < path.length ? [depth, key] : [depth, key, 0]
+      );
+      expect(decodeValue(encodeCbor([JSON.stringify({ value, steps }), [new Uint8Array(1)]]))).toEqual(value);
+      expect(Reflect.get({}, "isAdmin")).toBeUndefined();
+    }
+  });
 });
