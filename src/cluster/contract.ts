@@ -110,8 +110,9 @@ export interface DrainOptions {
   readonly deadlineMs?: number | undefined;
   /**
    * How long the node answers `/readyz` with 503 before it moves its clients, in milliseconds. Default 0. Set it to
-   * the time that a load balancer needs to notice, or the balancer may send the clients back to this node. The time
-   * is part of `deadlineMs`. A call that joins a running drain ignores it.
+   * the time that a load balancer needs to notice, or the balancer may send the clients back to this node. The node
+   * still accepts clients in that time, and `deadlineMs` starts after it. A call that joins a running drain does not
+   * wait again.
    */
   readonly noticeMs?: number | undefined;
   /** Aborting this signal redirects the remaining clients at once, as `force` does. */

@@ -109,6 +109,7 @@ export class Drain {
   #refused = 0;
   #moved = 0;
   #cancelled = false;
+  #isGivingNotice = false;
   /** Whether the node stops after the drain. */
   #isShutdown = false;
   /** The end of the drain, in `Clock.now()` milliseconds. */
@@ -117,6 +118,14 @@ export class Drain {
 
   constructor(parts: DrainParts) {
     this.#parts = parts;
+  }
+
+  /**
+   * Whether the node is waiting for a load balancer to notice the drain. It still accepts clients in that time,
+   * because the balancer would send them back. See `DrainOptions.noticeMs`.
+   */
+  get isGivingNotice(): boolean {
+    return this.#isGivingNotice;
   }
 
   /** Skips all remaining waits, as if the deadline had passed. */
@@ -146,7 +155,7 @@ export class Drain {
    * applies.
    */
   run({ deadlineMs, noticeMs }: DrainSettings, isShutdown: boolean): Promise<DrainReport> {
-    this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + deadlineMs);
+    this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + noticeMs + deadlineMs);
     this.#isShutdown ||= isShutdown;
     return this.#running ??= this.#run(noticeMs).finally(() => {
       this.#running = undefined;
@@ -175,10 +184,12 @@ export class Drain {
     this.#missing.clear();
     this.#anonymous = 0;
     const unsubscribe = directory.onRouteChange((connectionId) => this.#routeChanged(connectionId));
+    this.#isGivingNotice = noticeMs > 0 && !statuses.own.draining;
     statuses.own = { ...statuses.own, draining: true };
     await this.#until(startedAt + ANNOUNCE_MS_MAX, this.#acknowledged());
     if (!this.#isOver) await this.#handOver(Math.min(HAND_OVER_MS_MAX, this.#deadline - clock.now()));
     await this.#until(startedAt + noticeMs, () => false);
+    this.#isGivingNotice = false;
     while (!this.#isOver) {
       const batch = this.#nextBatch();
       if (batch.length > 0) {

@@ -416,7 +416,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
    * `requestUrl`, see `ConnectionSink`.
    */
   turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
-    if (this.#statuses.own.draining) return this.#drain.turnAway(endpoint, ownId, requestUrl);
+    const isDraining = this.#statuses.own.draining && !this.#drain.isGivingNotice;
+    if (isDraining) return this.#drain.turnAway(endpoint, ownId, requestUrl);
     if (this.running) return null;
     if (this.#state === "new") {
       const { logger } = this.#parts.options;

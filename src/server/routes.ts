@@ -156,6 +156,8 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
   else if (cluster.view().role === "witness") reasons.push("the node is a witness, which accepts no clients");
   else if (cluster.serving.turnAway("/", null) !== null) {
     reasons.push("the node sends its clients to other nodes");
+  } else if (cluster.view().nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {
+    reasons.push("the node will soon send its clients to other nodes");
   } else if (!cluster.ready) reasons.push("the node does not know the connections of the other nodes yet");
   const problem = hostingProblem(c, cluster);
   if (problem !== undefined) reasons.push(`clients cannot connect: ${problem}`);

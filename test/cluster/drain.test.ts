@@ -110,11 +110,32 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("the deadline ends a longer noticeMs", async () => {
+  test("a node accepts clients during noticeMs, unless it was already drained", async () => {
+    const { sim, crowd, nodes: [a] } = await three(61);
+    const draining = a.cluster.drain({ noticeMs: 5_000 });
+    expect(crowd.connect(a, "ann").closedWith).toBeUndefined();
+    expect(await sim.settle(draining)).toMatchObject({ moved: 1 });
+    expect(crowd.connect(a, "bob").closedWith).toBeDefined();
+    const leaving = a.cluster.shutdown({ noticeMs: 5_000 });
+    expect(crowd.connect(a, "eve").closedWith).toBeDefined();
+    await sim.settle(leaving);
+    await sim.stop();
+  });
+
+  test("deadlineMs starts after noticeMs", async () => {
     const { sim, crowd, nodes: [a] } = await three(61);
     crowd.connect(a, "ann");
-    const { ms } = await sim.settle(a.cluster.drain({ noticeMs: 60_000, deadlineMs: 1_000 }));
-    expect(ms).toBeLessThan(1_100);
+    const report = await sim.settle(a.cluster.shutdown({ noticeMs: 5_000, deadlineMs: 1_000 }));
+    expect(report).toMatchObject({ moved: 1, timedOut: 0 });
+    await sim.stop();
+  });
+
+  test("a forced shutdown ends the notice of an earlier one", async () => {
+    const { sim, crowd, nodes: [a] } = await three(61);
+    crowd.connect(a, "ann");
+    void a.cluster.shutdown({ noticeMs: 60_000 });
+    await sim.clock.advance(1_000);
+    expect((await sim.settle(a.cluster.shutdown({ force: true }))).ms).toBeLessThan(1_100);
     expect(crowd.told.get("ann")).toMatchObject([{ code: 1001 }]);
     await sim.stop();
   });
