@@ -3,25 +3,12 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
 import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS, type LocalServers } from "./local_servers.ts";
-import { PacedQueue } from "./paced_queue.ts";
-import { checkAndMeasure, decodeValue, encodeValue } from "./values.ts";
+import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** The name of the node-to-node requests that carry acknowledgements. */
 const REQUEST = "socket.io acks";
 /** The maximum total size of the acknowledgements that wait for one node, in bytes. */
 const WAITING_BYTES_MAX = 67_108_864;
-/**
- * An acknowledgement that takes at most this many bytes of memory is encoded at once. So the long ones of hostile
- * clients can neither delay it nor crowd it out.
- */
-const SHORT_BYTES_MAX = 65_536;
-/** How many bytes of memory the long acknowledgements may take while they wait to be encoded. */
-const UNENCODED_BYTES_MAX = 268_435_456;
-/**
- * How long the node encodes long acknowledgements before it yields to the event loop. A deeply nested value of 1 MB takes
- * about 200 ms, so a few dozen hostile clients could otherwise block the node until its peers declare it down.
- */
-const TURN_MS = 100;
 
 /** `eventId` is an id that `expect()` has returned, and `value` is encoded by `encodeValue()`. */
 type Acknowledgement = readonly [eventId: string, value: Bytes];
@@ -57,20 +44,13 @@ export class Acknowledgements {
   readonly #callbacks = new Map<string, (value: unknown, nodeId: string) => void>();
   /** By nodeId. Has no empty queues. */
   readonly #queues = new Map<string, Queue>();
-  /** Has one job for each long acknowledgement that is not encoded yet. */
-  readonly #encodings: PacedQueue;
-  readonly #unencoded = new ByteBudget(UNENCODED_BYTES_MAX);
 
   constructor(cluster: AdapterCluster, events: Events) {
     this.#cluster = cluster;
     this.#events = events;
-    this.#encodings = new PacedQueue(cluster.serving.clock, TURN_MS);
     cluster.serving.isolateRequests(REQUEST);
     cluster.onNodeRequest(REQUEST, (batch, { nodeId }) => this.#receive(batch as Bytes, nodeId));
-    cluster.serving.beforeStop(async () => {
-      await this.#encodings.caughtUp();
-      await Promise.all([...this.#queues.values()].map(({ sent }) => sent));
-    });
+    cluster.serving.beforeStop(() => Promise.all([...this.#queues.values()].map(({ sent }) => sent)));
   }
 
   /**
@@ -89,34 +69,12 @@ export class Acknowledgements {
 
   /** Queues a client's acknowledgement for node `nodeId`. Never throws. */
   send(nodeId: string, eventId: string, value: unknown): void {
-    let memory: number;
-    try {
-      memory = checkAndMeasure(value);
-    } catch {
-      // The client's value is nested too deeply. The acknowledgement then counts as missing.
-      return;
-    }
-    const encode = (): void => this.#addToBatch(nodeId, eventId, value);
-    if (memory <= SHORT_BYTES_MAX) return encode();
-    if (!this.#unencoded.take(memory)) return this.#warn("too many long ones are waiting");
-    void this.#encodings.run(this.#encodeLong(encode, memory));
-  }
-
-  /** Calls `encode`, releases the value's `memory`, and yields the milliseconds that it took. */
-  *#encodeLong(encode: () => void, memory: number): Generator<number, void> {
-    const { clock } = this.#cluster.serving;
-    const startedAt = clock.now();
-    encode();
-    this.#unencoded.give(memory);
-    yield clock.now() - startedAt;
-  }
-
-  #addToBatch(nodeId: string, eventId: string, value: unknown): void {
     let encoded: Bytes;
     try {
+      checkDepth(value);
       encoded = encodeValue(value);
     } catch {
-      // A custom parser may produce values that JSON cannot represent, such as a `BigInt`.
+      // Encoding fails if the client's value is nested too deeply. The acknowledgement then counts as missing.
       return;
     }
     const bytes = eventId.length + encoded.byteLength;

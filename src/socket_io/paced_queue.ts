@@ -27,11 +27,6 @@ export class PacedQueue {
     return promise;
   }
 
-  /** Resolves when the jobs that were queued so far have ended. */
-  caughtUp(): Promise<void> {
-    return this.run((function* () {})());
-  }
-
   *#runAll(): Job {
     for (let job = this.#jobs.front(); job !== undefined; job = this.#jobs.front()) {
       yield* job;

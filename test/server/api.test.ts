@@ -57,6 +57,14 @@ describe("health", () => {
     },
   );
 
+  test("/readyz answers 503 while a leaving node still accepts clients", async () => {
+    cluster.draining = true;
+    expect(await ask(cluster, "GET /readyz")).toMatchObject({
+      status: 503,
+      body: { reasons: ["the node will soon send its clients to other nodes"] },
+    });
+  });
+
   test("/readyz answers 503 with the reason if the node is not running, is leaving or has just started", async () => {
     cluster.goodbye = "";
     expect(await ask(cluster, "GET /readyz")).toMatchObject({

@@ -1,7 +1,6 @@
 import { Buffer } from "node:buffer";
 import { expect, test } from "bun:test";
 import { decodeCbor } from "../../src/lib/cbor.ts";
-import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";
@@ -21,20 +20,7 @@ async function twoNodes() {
   const batches: number[] = [];
   /** Errors to inject. Each request removes the first error, if there is one, and rejects with it. */
   const failures: Error[] = [];
-  const { nodeId, onNodeRequest, requestNodes } = b.cluster;
-  let encodingMs = 0;
-  const clock: Clock = {
-    ...systemClock,
-    // Each turn takes simulated time, so that a shutdown can end before the last one.
-    timer: (ms, fire) => sim.clock.timer(ms + 200, fire),
-    now: () => encodingMs,
-  };
-  const serving = { ...b.cluster.serving, clock };
-  /** Returns a value that arrives as `text`. Measuring it takes no time, but encoding it takes 200 ms. */
-  const slow = (text: string): unknown => {
-    let calls = 0;
-    return { toJSON: () => (encodingMs += ++calls === 2 ? 200 : 0, text) };
-  };
+  const { nodeId, serving, onNodeRequest, requestNodes } = b.cluster;
   const requestNode: AdapterCluster["requestNode"] = (to, topic, data, options) => {
     batches.push((decodeCbor(data as Uint8Array) as unknown[]).length);
     const failure = failures.shift();
@@ -52,18 +38,7 @@ async function twoNodes() {
     await sim.settle(b.cluster.shutdown());
     await sim.stop();
   };
-  return {
-    sender,
-    receiver,
-    send,
-    slow,
-    encodingMs: () => encodingMs,
-    finish,
-    received,
-    batches,
-    failures,
-    warnings,
-  };
+  return { sender, receiver, send, finish, received, batches, failures, warnings };
 }
 
 test("acknowledgements that arrive while a request is in flight share the next request", async () => {
@@ -90,35 +65,6 @@ test("an acknowledgement may be nested 256 levels deep, but no deeper", async ()
   for (const levels of [257, 256]) send(nested(levels));
   await finish();
   expect(received).toEqual([nested(256)]);
-});
-
-test("long acknowledgements are encoded over several turns, in order, and a shutdown waits for them", async () => {
-  const { send, slow, encodingMs, finish, received } = await twoNodes();
-  const texts = Array.from({ length: 10 }, (_, number) => String(number).repeat(70_000));
-  for (const text of texts) send(slow(text));
-  expect(encodingMs()).toBe(200);
-  await finish();
-  expect(received).toEqual(texts);
-});
-
-test("long acknowledgements are dropped while the waiting ones take 256 MiB, but short ones still arrive", async () => {
-  const { send, slow, finish, received, warnings } = await twoNodes();
-  const first = "x".repeat(70_000);
-  send(slow(first));
-  // Each reference counts, so this value fills the budget without taking the memory.
-  const references = Array<Buffer>(300).fill(Buffer.alloc(1_000_000));
-  for (const value of [references, "y".repeat(70_000), "short"]) send(value);
-  expect(warnings).toEqual(["acknowledgements for another Socket.IO server were lost"]);
-  await finish();
-  expect(received.map((value) => (value as string).length)).toEqual([70_000, "short".length, 300]);
-});
-
-test("an encoded acknowledgement no longer counts towards the limit for long ones", async () => {
-  const { send, finish, received } = await twoNodes();
-  const references = Array<Buffer>(300).fill(Buffer.alloc(1_000_000));
-  for (let count = 0; count < 2; count++) send(references);
-  await finish();
-  expect(received).toHaveLength(2);
 });
 
 test("large acknowledgements are split across requests to stay within the request size limit", async () => {

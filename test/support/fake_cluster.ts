@@ -79,6 +79,7 @@ export class FakeCluster implements ServedCluster {
   publicUrl: string | null = null;
   readonly nodeId: string = "fake";
   running = true;
+  draining = false;
   ready = true;
   secured = true;
   dev = true;
@@ -340,7 +341,7 @@ export class FakeCluster implements ServedCluster {
       term: null,
       commitIndex: null,
       raft: { status: "off", reason: "a fake has no Raft", storageFault: this.storageFault, members: [] },
-      nodes: [{ ...node, publicUrl: this.publicUrl, draining: false }],
+      nodes: [{ ...node, publicUrl: this.publicUrl, draining: this.draining }],
       connections: { local, total: local },
     };
   }
