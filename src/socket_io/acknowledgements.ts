@@ -1,8 +1,14 @@
-import { ByteBudget } from "../lib/byte_budget.ts";
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
-import { type AdapterCluster, BATCH_BYTES_MAX, DELIVERY_MS, type LocalServers } from "./local_servers.ts";
+import {
+  type AdapterCluster,
+  BATCH_BYTES_MAX,
+  budgetOf,
+  DELIVERY_MS,
+  type LocalServers,
+} from "./local_servers.ts";
 import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** The name of the node-to-node requests that carry acknowledgements. */
@@ -69,6 +75,8 @@ export class Acknowledgements {
 
   /** Queues a client's acknowledgement for node `nodeId`. Never throws. */
   send(nodeId: string, eventId: string, value: unknown): void {
+    // Encodes at once, although that can take 200 ms. A parsed value can take 50 times the memory of its JSON, so
+    // a queue of values would let two hostile clients fill the heap.
     let encoded: Bytes;
     try {
       checkDepth(value);
@@ -79,7 +87,7 @@ export class Acknowledgements {
     }
     const bytes = eventId.length + encoded.byteLength;
     const queue: Queue = this.#queues.get(nodeId) ??
-      { budget: new ByteBudget(WAITING_BYTES_MAX), sent: Promise.resolve() };
+      { budget: budgetOf(this.#cluster, WAITING_BYTES_MAX), sent: Promise.resolve() };
     this.#queues.set(nodeId, queue);
     if (!queue.budget.take(bytes)) return this.#warn("too much data is waiting");
     if (queue.open === undefined || queue.open.bytes + bytes > BATCH_BYTES_MAX) {

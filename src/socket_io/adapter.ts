@@ -12,7 +12,7 @@ import {
   type LocalNamespace,
   type LocalServers,
 } from "./local_servers.ts";
-import { checkAndMeasure, decodeValue, encodeValue } from "./values.ts";
+import { checkDepth, decodeValue, encodeValue } from "./values.ts";
 
 /** How long Socket.IO waits for other servers to answer if the application sets no timeout. */
 const ANSWER_MS = 5_000;
@@ -362,7 +362,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     // The client chooses `auth`. Without the second attempt, it could hide by nesting `auth` too deeply.
     for (const auth of [handshake.auth, {}]) {
       try {
-        checkAndMeasure(auth);
+        checkDepth(auth);
         // Omit `sessionStore`: it may contain circular references, which cannot be encoded.
         const shared = { ...handshake, auth, sessionStore: undefined };
         return [encodeValue({ id, handshake: shared, rooms: [...rooms].map(encodableName), data })];

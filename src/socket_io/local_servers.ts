@@ -4,6 +4,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
+import { MESSAGE_BYTES_MAX_DEFAULT } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { Conversions } from "./conversions.ts";
@@ -142,12 +143,9 @@ export class LocalServers<Message> {
 
   constructor(cluster: AdapterCluster) {
     this.#cluster = cluster;
-    // With a raised `messageBytesMax`, one long event must leave room for the events that follow it.
-    const budgetOf = (bytesMax: number): ByteBudget =>
-      new ByteBudget(Math.max(bytesMax, 2 * cluster.serving.messageBytesMax));
-    this.#unanswered = budgetOf(UNANSWERED_BYTES_MAX);
-    this.listenerBudget = budgetOf(UNANSWERED_BYTES_MAX);
-    this.#backlogBudget = budgetOf(BACKLOG_BYTES_MAX);
+    this.#unanswered = budgetOf(cluster, UNANSWERED_BYTES_MAX);
+    this.listenerBudget = budgetOf(cluster, UNANSWERED_BYTES_MAX);
+    this.#backlogBudget = budgetOf(cluster, BACKLOG_BYTES_MAX);
     this.encodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
     this.decodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
     this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
@@ -240,7 +238,7 @@ export class LocalServers<Message> {
 
   /** Resolves when the messages that have reached this node so far are handled. */
   caughtUp(): Promise<void> {
-    return this.#backlog.caughtUp();
+    return this.#backlog.run((function* () {})());
   }
 
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
@@ -387,6 +385,17 @@ export class LocalServers<Message> {
     if (errors.length > 0) throw errors[0];
     return answers;
   }
+}
+
+/**
+ * Returns a budget of `bytesMax`, or more if the application has raised `messageBytesMax`, so that one long message
+ * leaves room for others. All budgets grow by the same amount, because the backlog of one slow receiver must not fill
+ * its sender's budget.
+ */
+export function budgetOf(cluster: AdapterCluster, bytesMax: number): ByteBudget {
+  return new ByteBudget(
+    bytesMax + 2 * Math.max(cluster.serving.messageBytesMax - MESSAGE_BYTES_MAX_DEFAULT, 0),
+  );
 }
 
 /**

@@ -4,12 +4,10 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { FlotillaError } from "../lib/errors.ts";
 
-/** How many levels a value from a client may have: see `checkAndMeasure()`. */
+/** How many levels a value from a client may have: see `checkDepth()`. */
 const CLIENT_DEPTH_MAX = 256;
-/** Roughly how much memory an object or array takes without its contents. */
-const OBJECT_BYTES = 56;
-/** Roughly how much memory any other element or property takes. */
-const SLOT_BYTES = 8;
+/** How many pieces a `TextBuilder` collects before it joins them. */
+const PIECES_MAX = 4_096;
 
 type Binary = ArrayBuffer | ArrayBufferView;
 type Key = string | number;
@@ -29,9 +27,25 @@ type Step = readonly [depth: number, key: Key, index?: number];
  * gigabytes.
  */
 interface Encoding {
-  json: string;
+  readonly json: TextBuilder;
   readonly indexes: Map<Binary, number>;
   readonly steps: Step[];
+}
+
+/** Joins millions of short pieces. With `+=`, V8 would keep 32 bytes or more for each piece. */
+class TextBuilder {
+  #joined = "";
+  #pieces: string[] = [];
+
+  append(piece: string): void {
+    if (this.#pieces.push(piece) < PIECES_MAX) return;
+    this.#joined = this.text();
+    this.#pieces = [];
+  }
+
+  text(): string {
+    return this.#joined + this.#pieces.join("");
+  }
 }
 
 /**
@@ -40,11 +54,11 @@ interface Encoding {
  */
 export function encodeValue(value: unknown): Bytes {
   if (!hasBytes(value)) return encodeCbor([JSON.stringify({ value, steps: [] }), []]);
-  const encoding: Encoding = { json: "", indexes: new Map(), steps: [] };
+  const encoding: Encoding = { json: new TextBuilder(), indexes: new Map(), steps: [] };
   write(plainOf(value), 0, "value", encoding);
   // Encodes `steps` as JSON, because CBOR could alter the property names in `steps`. `decodeValue()`
   // would then not find the property.
-  const json = `{"value":${encoding.json},"steps":${JSON.stringify(encoding.steps)}}`;
+  const json = `{"value":${encoding.json.text()},"steps":${JSON.stringify(encoding.steps)}}`;
   return encodeCbor([json, [...encoding.indexes.keys()].map(bytesOf)]);
 }
 
@@ -72,28 +86,34 @@ function ownProperty(parent: unknown, key: Key): unknown {
 }
 
 /**
- * Estimates how many bytes of memory a client's value takes. Throws if the value is nested too deeply:
- * `JSON.stringify()` can take time proportional to size times depth, so one value of 1 MB could block a server for
- * more than 10 s.
+ * Throws if a client's value is nested too deeply. `JSON.stringify()` can take time proportional to size times depth,
+ * so one value of 1 MB could block a server for more than 10 s.
  */
-export function checkAndMeasure(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX): number {
+export function checkDepth(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX): void {
   const plain = plainOf(value);
-  if (typeof plain === "string") return SLOT_BYTES + plain.length;
-  if (typeof plain !== "object" || plain === null) return SLOT_BYTES;
-  if (isBytes(plain)) return OBJECT_BYTES + plain.byteLength;
+  if (typeof plain !== "object" || plain === null || isBytes(plain)) return;
   if (levelsLeft === 0) {
     throw new FlotillaError("too-large", `cannot encode a value with more than ${CLIENT_DEPTH_MAX} levels`);
   }
-  let bytes = OBJECT_BYTES;
-  if (!Array.isArray(plain)) { for (const key of Object.keys(plain)) bytes += key.length; }
-  for (const each of childrenOf(plain)) bytes += checkAndMeasure(each, levelsLeft - 1);
-  return bytes;
+  for (const each of childrenOf(plain)) checkDepth(each, levelsLeft - 1);
 }
 
-function hasBytes(value: unknown): boolean {
+/**
+ * Also throws if the value is circular. Waiting for the stack to overflow would take seconds, because everything
+ * beside the cycle would be visited thousands of times.
+ */
+function hasBytes(value: unknown, ancestors = new Set<unknown>()): boolean {
   const plain = plainOf(value);
   if (typeof plain !== "object" || plain === null) return false;
-  return isBytes(plain) || childrenOf(plain).some(hasBytes);
+  if (isBytes(plain)) return true;
+  if (ancestors.has(value)) {
+    throw new FlotillaError("malformed", "cannot encode a value that contains itself");
+  }
+  ancestors.add(value);
+  let isFound = false;
+  for (const each of childrenOf(plain)) isFound = hasBytes(each, ancestors) || isFound;
+  ancestors.delete(value);
+  return isFound;
 }
 
 /**
@@ -110,7 +130,7 @@ function childrenOf(value: object): unknown[] {
  */
 function write(plain: unknown, depth: number, key: Key, encoding: Encoding): void {
   if (typeof plain !== "object" || plain === null) {
-    encoding.json += JSON.stringify(plain) ?? "null";
+    encoding.json.append(JSON.stringify(plain) ?? "null");
     return;
   }
   const { indexes, steps } = encoding;
@@ -118,7 +138,7 @@ function write(plain: unknown, depth: number, key: Key, encoding: Encoding): voi
     const index = indexes.get(plain) ?? indexes.size;
     indexes.set(plain, index);
     steps.push([depth, key, index]);
-    encoding.json += "null";
+    encoding.json.append("null");
     return;
   }
   const stepCount = steps.push([depth, key]);
@@ -129,25 +149,27 @@ function write(plain: unknown, depth: number, key: Key, encoding: Encoding): voi
 }
 
 function writeArray(array: readonly unknown[], depth: number, encoding: Encoding): void {
-  encoding.json += "[";
+  // Several times as fast for a long list of numbers.
+  if (!array.some((each) => typeof each === "object")) return encoding.json.append(JSON.stringify(array));
+  encoding.json.append("[");
   for (let index = 0; index < array.length; index++) {
-    if (index > 0) encoding.json += ",";
+    if (index > 0) encoding.json.append(",");
     write(plainOf(array[index]), depth, index, encoding);
   }
-  encoding.json += "]";
+  encoding.json.append("]");
 }
 
 function writeObject(object: object, depth: number, encoding: Encoding): void {
   let separator = "";
-  encoding.json += "{";
+  encoding.json.append("{");
   for (const key of Object.keys(object)) {
     const plain = plainOf(Reflect.get(object, key));
     if (plain === undefined || typeof plain === "function" || typeof plain === "symbol") continue;
-    encoding.json += `${separator}${JSON.stringify(key)}:`;
+    encoding.json.append(`${separator}${JSON.stringify(key)}:`);
     separator = ",";
     write(plain, depth, key, encoding);
   }
-  encoding.json += "}";
+  encoding.json.append("}");
 }
 
 /** Calls `toJSON()` if the value has this method, as `JSON.stringify()` does. Buffers are left unchanged. */

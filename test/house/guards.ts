@@ -1430,7 +1430,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "the acknowledgements of Socket.IO clients fill a node's memory",
     file: "src/socket_io/acknowledgements.ts",
-    guard: "new ByteBudget(WAITING_BYTES_MAX)",
+    guard: "budgetOf(this.#cluster, WAITING_BYTES_MAX)",
     instead: "new ByteBudget(Infinity)",
     testFile: "test/socket_io/acknowledgements.test.ts",
     testName: "acknowledgements are dropped with a warning while 64 MiB of them wait for the same node",

@@ -5,7 +5,12 @@ import { systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
-import { type AdapterCluster, type LocalNamespace, LocalServers } from "../../src/socket_io/local_servers.ts";
+import {
+  type AdapterCluster,
+  budgetOf,
+  type LocalNamespace,
+  LocalServers,
+} from "../../src/socket_io/local_servers.ts";
 import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -207,6 +212,13 @@ test("with a raised messageBytesMax, an event of 40 MB leaves room for the next 
     "resolved",
     "resolved",
   ]);
+});
+
+test("a raised messageBytesMax keeps the difference between two budgets", () => {
+  const { cluster } = recorder();
+  const raised = { ...cluster, serving: { ...cluster.serving, messageBytesMax: 50_000_000 } };
+  const [sender, receiver] = [budgetOf(raised, 64_000_000), budgetOf(raised, 32_000_000)];
+  expect(sender.bytesMax - receiver.bytesMax).toBe(32_000_000);
 });
 
 test("the memory overhead of each waiting batch counts towards the limit for waiting events", async () => {

@@ -2,7 +2,7 @@ import { Buffer } from "node:buffer";
 import process from "node:process";
 import { describe, expect, test } from "bun:test";
 import { encodeCbor } from "../../src/lib/cbor.ts";
-import { checkAndMeasure, decodeValue, encodeValue } from "../../src/socket_io/values.ts";
+import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 
 const copyOf = (value: unknown): unknown => decodeValue(encodeValue(value));
 
@@ -45,6 +45,26 @@ describe("values that Socket.IO servers send each other", () => {
     const probe = { toJSON: () => grown = process.memoryUsage().heapUsed - before };
     encodeValue([new Uint8Array(1), objects, probe]);
     expect(grown).toBeLessThan(150_000_000);
+  });
+
+  test("a value with thousands of elements next to binary data arrives unchanged", () => {
+    const value = [Array.from({ length: 10_000 }, (_, number) => ({ number })), Buffer.of(1)];
+    expect(copyOf(value)).toEqual(value);
+  });
+
+  test("a circular value is refused at its first cycle, with or without binary data", () => {
+    for (const avatar of [Buffer.of(1), null]) {
+      let visits = 0;
+      const room = { avatar, history: { toJSON: () => ++visits }, owner: {} };
+      room.owner = { room };
+      expect(() => encodeValue(room)).toThrow("contains itself");
+      expect(visits).toBe(1);
+    }
+  });
+
+  test("an object that occurs twice in a value is not taken for a cycle", () => {
+    const shared = { name: "Ann" };
+    expect(copyOf([shared, [shared]])).toEqual([shared, [shared]]);
   });
 
   test("the named properties of an array are ignored as in JSON, even if they are circular", () => {
@@ -138,15 +158,6 @@ describe("values that Socket.IO servers send each other", () => {
       expect(JSON.stringify(arrived)).toBe(JSON.stringify(value));
     }
   });
-});
-
-test("the estimated memory of a value covers its objects, keys, texts and bytes", () => {
-  const long = "x".repeat(100_000);
-  const objects = Array.from({ length: 2_000 }, () => []);
-  for (const value of [objects, { [long]: 0 }, [long], { bytes: Buffer.from(long) }]) {
-    expect(checkAndMeasure(value)).toBeGreaterThan(100_000);
-    expect(checkAndMeasure(value)).toBeLessThan(120_000);
-  }
 });
 
 describe("a value whose keys JSON.parse() gets wrong, as V8 does for some keys with escapes", () => {
