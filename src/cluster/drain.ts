@@ -157,7 +157,7 @@ export class Drain {
   run({ deadlineMs, noticeMs }: DrainSettings, isShutdown: boolean): Promise<DrainReport> {
     this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + noticeMs + deadlineMs);
     this.#isShutdown ||= isShutdown;
-    return this.#running ??= this.#run(noticeMs).finally(() => {
+    return this.#running ??= this.#run(noticeMs, deadlineMs).finally(() => {
       this.#running = undefined;
       // The deadline of a shutdown also applies to `awaitSentMessages()`.
       if (!this.#isShutdown) this.#deadline = Infinity;
@@ -177,7 +177,7 @@ export class Drain {
     );
   }
 
-  async #run(noticeMs: number): Promise<DrainReport> {
+  async #run(noticeMs: number, deadlineMs: number): Promise<DrainReport> {
     const { clock, directory, redirects, statuses, streams } = this.#parts;
     const startedAt = clock.now();
     // Does not wait for clients that an earlier drain redirected and that never reconnected.
@@ -188,7 +188,9 @@ export class Drain {
     statuses.own = { ...statuses.own, draining: true };
     await this.#until(startedAt + ANNOUNCE_MS_MAX, this.#acknowledged());
     if (!this.#isOver) await this.#handOver(Math.min(HAND_OVER_MS_MAX, this.#deadline - clock.now()));
-    await this.#until(startedAt + noticeMs, () => false);
+    // A later call may bring the deadline forward. The notice must then leave some time to move the clients.
+    const reservedMs = Math.min(deadlineMs, LAST_CALL_MS);
+    await this.#until(startedAt + noticeMs, () => clock.now() >= this.#deadline - reservedMs);
     this.#isGivingNotice = false;
     while (!this.#isOver) {
       const batch = this.#nextBatch();

@@ -130,6 +130,14 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
+  test("a shutdown with an earlier deadline ends the notice of a drain in time to move the clients", async () => {
+    const { sim, crowd, nodes: [a] } = await three(61);
+    crowd.connect(a, "ann");
+    void a.cluster.drain({ noticeMs: 30_000 });
+    expect(await leave(sim, a, 20_000)).toMatchObject({ moved: 1, timedOut: 0 });
+    await sim.stop();
+  });
+
   test("a forced shutdown ends the notice of an earlier one", async () => {
     const { sim, crowd, nodes: [a] } = await three(61);
     crowd.connect(a, "ann");
