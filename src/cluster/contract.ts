@@ -105,14 +105,14 @@ export interface DrainOptions {
   readonly force?: boolean | undefined;
   /**
    * The time limit for moving clients and finishing streams, in milliseconds. Default 30,000. With 0, all
-   * clients are redirected at once, as with `force`.
+   * clients are redirected together, as with `force`, but only after `noticeMs`.
    */
   readonly deadlineMs?: number | undefined;
   /**
    * How long the node answers `/readyz` with 503 before it moves its clients, in milliseconds. Default 0. Set it to
    * the time that a load balancer needs to notice, or the balancer may send the clients back to this node. The node
-   * still accepts clients in that time, and `deadlineMs` starts after it. A call that joins a running drain does not
-   * wait again.
+   * still accepts clients in that time, and `deadlineMs` starts after it. A call during a running drain does not
+   * start another notice.
    */
   readonly noticeMs?: number | undefined;
   /** Aborting this signal redirects the remaining clients at once, as `force` does. */
@@ -133,6 +133,7 @@ export interface NodeView {
   readonly publicUrl: string | null;
   /**
    * True if the node accepts no clients. This applies to drained nodes, leaving nodes, witnesses and guests.
+   * Already true during `DrainOptions.noticeMs`.
    */
   readonly draining: boolean;
 }
@@ -211,7 +212,8 @@ export interface Cluster {
   /**
    * Whether this node accepts clients and has finished its initial sync. The sync takes at most 5 s and tells
    * this node which connections the other nodes have. Meanwhile, messages to unknown connections wait instead
-   * of failing with `not-found`. `GET /readyz` exposes this value to load balancers.
+   * of failing with `not-found`. `GET /readyz` exposes this value to load balancers. Already false during
+   * `DrainOptions.noticeMs`.
    */
   readonly ready: boolean;
   /** Starts this node. Does not wait for other nodes: see `ready`. */

@@ -99,8 +99,8 @@ export function checkDepth(value: unknown, levelsLeft: number = CLIENT_DEPTH_MAX
 }
 
 /**
- * Also throws if the value is circular. Waiting for the stack to overflow would take seconds, because everything
- * beside the cycle would be visited thousands of times.
+ * Whether the value contains binary data. Throws if the value is circular: waiting for the stack to overflow would
+ * take seconds, because everything beside the cycle would be visited thousands of times.
  */
 function hasBytes(value: unknown, ancestors = new Set<unknown>()): boolean {
   const plain = plainOf(value);
@@ -149,7 +149,7 @@ function write(plain: unknown, depth: number, key: Key, encoding: Encoding): voi
 }
 
 function writeArray(array: readonly unknown[], depth: number, encoding: Encoding): void {
-  // Several times as fast for a long list of numbers.
+  // For a long list of numbers, one call is much faster than the loop below.
   if (!array.some((each) => typeof each === "object")) return encoding.json.append(JSON.stringify(array));
   encoding.json.append("[");
   for (let index = 0; index < array.length; index++) {
