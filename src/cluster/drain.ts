@@ -4,8 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import { sleep } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
-import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { checkOptions, oneOf, type OptionRules } from "../lib/option_rules.ts";
+import { checkOptions, DURATION_RULE, oneOf, type OptionRules } from "../lib/option_rules.ts";
 import { CONTROL, type Links, MESSAGES } from "../link/contract.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
@@ -32,15 +31,10 @@ const PATIENCE_MS = 5_000;
 /** The default of `DrainOptions.deadlineMs`. */
 const DEADLINE_MS_DEFAULT = 30_000;
 
-const DURATION: OptionRules<DrainOptions>["deadlineMs"] = [
-  (value) => typeof value === "number" && value >= 0 && value <= TIMER_MS_MAX,
-  `milliseconds from 0 to ${TIMER_MS_MAX}`,
-];
-
 const OPTION_RULES: OptionRules<DrainOptions> = {
   force: [oneOf(true, false), "true or false"],
-  deadlineMs: DURATION,
-  noticeMs: DURATION,
+  deadlineMs: DURATION_RULE,
+  noticeMs: DURATION_RULE,
   signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
 };
 

@@ -1,6 +1,6 @@
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { Hono, type HonoApp } from "../../lib/hono.ts";
-import { TIMER_MS_MAX } from "../../lib/limits.ts";
+import { DURATION_RULE } from "../../lib/option_rules.ts";
 import type { ServerBindings } from "../contract.ts";
 import { errorResponse, thrownResponse } from "../errors.ts";
 import type { RouteOptions, ServedCluster } from "../serving.ts";
@@ -104,8 +104,8 @@ async function leave(
   if (typeof force !== "boolean") {
     throw new FlotillaError("malformed", `force must be true or false, not ${shown(force)}`);
   }
-  if (typeof noticeMs !== "number" || noticeMs < 0 || noticeMs > TIMER_MS_MAX) {
-    const rule = `milliseconds from 0 to ${TIMER_MS_MAX}`;
+  const [isDuration, rule] = DURATION_RULE;
+  if (typeof noticeMs !== "number" || !isDuration(noticeMs)) {
     throw new FlotillaError("malformed", `noticeMs must be ${rule}, not ${shown(noticeMs)}`);
   }
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
