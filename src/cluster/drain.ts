@@ -116,7 +116,7 @@ export class Drain {
 
   /**
    * Whether the node is waiting for a load balancer to notice the drain. It still accepts clients in that time,
-   * because the balancer would send them back. See `DrainOptions.noticeMs`.
+   * because the balancer would send redirected clients back to it. See `DrainOptions.noticeMs`.
    */
   get isGivingNotice(): boolean {
     return this.#isGivingNotice;

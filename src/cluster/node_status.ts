@@ -18,7 +18,7 @@ export const STATUS_PORT = 3;
 export interface NodeStatus {
   /** Where clients reach the node: `ws://host:port`. Null if it serves no clients. */
   readonly publicUrl: string | null;
-  /** If true, the node wants no clients: it is draining, or it is a witness or a guest. */
+  /** If true, clients must not be sent to the node, because it is draining or is a witness or a guest. */
   readonly draining: boolean;
 }
 

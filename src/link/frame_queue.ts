@@ -16,7 +16,7 @@ export class FrameQueue {
   readonly session: Session;
   readonly #port: number;
   readonly #waitingBytesMax: number;
-  /** The queued frames, each with its group. */
+  /** Maps each queued frame to its group. The frames of a group share one size limit. */
   readonly #queue = new Map<Frame, string>();
   /** The budget of each group that has queued frames. */
   readonly #budgets = new Map<string, ByteBudget>();

@@ -83,8 +83,8 @@ export interface Serving {
    */
   beforeStop(flush: () => Promise<unknown>): void;
   /**
-   * Gives node-to-node requests named `name` a separate queue limit, and their replies too. The Socket.IO adapter
-   * uses this, so that long requests of the application cannot make it drop events.
+   * Gives node-to-node requests named `name` their own queue limit. Does the same for their replies. The Socket.IO
+   * adapter uses this, so that long requests of the application cannot make it drop events.
    */
   isolateRequests(name: string): void;
   /** The channel operations performed on behalf of this node's clients. */

@@ -344,7 +344,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
     const bytesMax = Math.max(SOCKETS_BYTES_MAX, this.#cluster.serving.messageBytesMax);
     let bytes = 0;
     const encode = (socket: RemoteSocket): Bytes[] => {
-      // Clients with a long `auth` could otherwise make the answer take gigabytes.
+      // Stops encoding at the limit. Otherwise, clients with a long `auth` could make the answer take gigabytes.
       const encoded = bytes > bytesMax ? [] : this.#encoded(socket);
       bytes += encoded[0]?.byteLength ?? 0;
       return encoded;

@@ -71,7 +71,7 @@ export interface AdapterCluster
     readonly messageBytesMax: number;
     /** Makes a graceful shutdown of the node call `flush`, and wait for the result. */
     beforeStop(flush: () => Promise<unknown>): void;
-    /** Gives requests named `name` a separate queue limit, and their replies too. */
+    /** Gives the requests named `name` their own queue limit. Does the same for their replies. */
     isolateRequests(name: string): void;
   };
 }

@@ -4,7 +4,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { FlotillaError } from "../lib/errors.ts";
 
-/** How many levels a value from a client may have: see `checkDepth()`. */
+/** The maximum nesting depth of a value from a client: see `checkDepth()`. */
 const CLIENT_DEPTH_MAX = 256;
 /** How many pieces a `TextBuilder` collects before it joins them. */
 const PIECES_MAX = 4_096;
@@ -56,8 +56,7 @@ export function encodeValue(value: unknown): Bytes {
   if (!hasBytes(value)) return encodeCbor([JSON.stringify({ value, steps: [] }), []]);
   const encoding: Encoding = { json: new TextBuilder(), indexes: new Map(), steps: [] };
   write(plainOf(value), 0, "value", encoding);
-  // Encodes `steps` as JSON, because CBOR could alter the property names in `steps`. `decodeValue()`
-  // would then not find the property.
+  // Encodes `steps` as JSON, like the value, so that both have the same property names. CBOR could alter a name.
   const json = `{"value":${encoding.json.text()},"steps":${JSON.stringify(encoding.steps)}}`;
   return encodeCbor([json, [...encoding.indexes.keys()].map(bytesOf)]);
 }

@@ -161,7 +161,7 @@ describe("values that Socket.IO servers send each other", () => {
 });
 
 describe("a value whose keys JSON.parse() gets wrong, as V8 does for some keys with escapes", () => {
-  test("bytes that a client has put below __proto__ or constructor never reach Object.prototype", () => {
+  test("a client cannot write to Object.prototype through the keys __proto__ or constructor", () => {
     for (const path of ['{"__proto__":{"isAdmin":null}}', '{"constructor":{"prototype":{"isAdmin":null}}}']) {
       // After the keys of `x`, V8 reads the first escaped key of `y` as the wrong one, and the second as the first.
       const x = String.raw`[{"a":0,"\u005c\u005c":{},"\u005cn":{}}]`;
