@@ -18,6 +18,7 @@ import {
   nodeRoutes,
 } from "./routes.ts";
 import type { ServedCluster } from "./serving.ts";
+import { wantsWebSocket } from "./sockets/exchange.ts";
 import type { NodeHandlers } from "./sockets/node.ts";
 import { pathOf } from "./sockets/plain_path.ts";
 
@@ -71,7 +72,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   }
   const { acceptor, logger } = cluster.serving;
   const { apiPath, path = CLIENT_PATH, ...routes } = options;
-  if (interceptors.get(server)?.some((each) => each.wants(path))) {
+  if (interceptors.get(server)?.some((each) => each.wantsUpgrade(path))) {
     const rule = "call attach() only once for each path";
     throw new FlotillaError(
       "invalid-option",
@@ -117,27 +118,16 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   };
 
   let isClosed = false;
-  const wants = (url = ""): boolean => {
-    const target = pathOf(url);
-    return !isClosed && (target === path || target === acceptor?.channelName);
-  };
   intercept(server, {
-    wants,
+    wantsUpgrade: (url) => !isClosed && [path, acceptor?.channelName].includes(pathOf(url ?? "")),
+    wantsRequest: (url) => !isClosed && apiPath !== undefined && pathOf(url ?? "").startsWith(`${apiPath}/`),
     upgrade(incoming, stream, head) {
-      if (!wants(incoming.url)) return false;
       // The stream may fail before the handlers are ready. Without a listener, its error would end the
       // process.
       stream.on("error", ignore);
       handle(stream, (handlers) => handlers.upgrade(incoming, stream, head));
-      return true;
     },
-    request(incoming, outgoing) {
-      if (isClosed || apiPath === undefined || !pathOf(incoming.url ?? "").startsWith(`${apiPath}/`)) {
-        return false;
-      }
-      handle(incoming, (handlers) => handlers.request(incoming, outgoing));
-      return true;
-    },
+    request: (incoming, outgoing) => handle(incoming, (handlers) => handlers.request(incoming, outgoing)),
   });
   countAttachment(cluster, 1);
   return {
@@ -149,15 +139,10 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
   };
 }
 
-/**
- * Sees each request to a server before the application does. If a function returns true, it has handled the
- * request, and the application does not get it.
- */
-interface Interceptor {
-  /** Whether `upgrade()` handles requests for `url`. */
-  wants(url: string | undefined): boolean;
-  upgrade(...args: Parameters<NodeHandlers["upgrade"]>): boolean;
-  request(...args: Parameters<NodeHandlers["request"]>): boolean;
+/** Handles the requests and upgrades that it wants. The application does not see them. */
+interface Interceptor extends Pick<NodeHandlers, "upgrade" | "request"> {
+  wantsUpgrade(url: string | undefined): boolean;
+  wantsRequest(url: string | undefined): boolean;
 }
 
 const interceptors = new WeakMap<HttpServer, Interceptor[]>();
@@ -173,39 +158,47 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   const all = [interceptor];
   interceptors.set(server, all);
   const { emit, shouldUpgradeCallback } = server;
-  server.emit = (event, ...args) => {
-    const isTaken = all.some((each) =>
-      event === "upgrade"
-        ? each.upgrade(...args as Parameters<Interceptor["upgrade"]>)
-        : event === "request" && each.request(...args as Parameters<Interceptor["request"]>)
-    );
-    return isTaken || Reflect.apply(emit, server, [event, ...args]);
+  /**
+   * Whether to ignore the request's `Upgrade` header. Java's HTTP client, for example, asks for h2c in ordinary
+   * requests. The application's `upgrade` listener would drop them.
+   */
+  const isOrdinary = (incoming: IncomingMessage): boolean =>
+    server.listeners("upgrade").every((listener) => listener === ignore) ||
+    (!wantsWebSocket(incoming) && all.some((each) => each.wantsRequest(incoming.url)));
+  const takeRequest = (...[incoming, outgoing]: Parameters<Interceptor["request"]>): boolean => {
+    const taker = all.find((each) => each.wantsRequest(incoming.url));
+    taker?.request(incoming, outgoing);
+    return taker !== undefined;
   };
+  const takeUpgrade = (...[incoming, stream, head]: Parameters<Interceptor["upgrade"]>): boolean => {
+    const taker = all.find((each) => each.wantsUpgrade(incoming.url));
+    if (taker !== undefined) taker.upgrade(incoming, stream, head);
+    else if (isOrdinary(incoming)) replayWithoutUpgrade(server, incoming, stream, head);
+    else return false;
+    return true;
+  };
+  server.emit = (event, ...args) =>
+    (event === "request" && takeRequest(...args as Parameters<Interceptor["request"]>)) ||
+    (event === "upgrade" && takeUpgrade(...args as Parameters<Interceptor["upgrade"]>)) ||
+    Reflect.apply(emit, server, [event, ...args]);
   // The server emits `upgrade` events only if it has a listener for them.
-  server.on("upgrade", answerWithoutUpgrade);
+  server.on("upgrade", ignore);
   if (shouldUpgradeCallback === undefined) return;
-  // An upgrade request that is not for the cluster (h2c, for example) is handled as an ordinary request,
-  // unless the application has its own `upgrade` listener.
   server.shouldUpgradeCallback = (incoming) =>
-    all.some((each) => each.wants(incoming.url)) ||
-    (server.listeners("upgrade").length > 1 && Reflect.apply(shouldUpgradeCallback, server, [incoming]));
+    all.some((each) => each.wantsUpgrade(incoming.url)) ||
+    (!isOrdinary(incoming) && Reflect.apply(shouldUpgradeCallback, server, [incoming]));
 }
 
 /**
- * A server without an `upgrade` listener treats upgrade requests as ordinary requests. `attach()` adds a
- * listener, which turns that off. This function restores the behaviour for the application's own paths: it
- * passes the request back to the server without the `Upgrade` header.
- *
- * Does nothing if the application has its own `upgrade` listener. Not needed on servers that support
- * `shouldUpgradeCallback`.
+ * Passes a request back to the server without its `Upgrade` header. Only servers without `shouldUpgradeCallback`
+ * need this: once they have an `upgrade` listener, they treat every request with that header as an upgrade.
  */
-function answerWithoutUpgrade(this: HttpServer, ...args: unknown[]): void {
-  const [{ method, url, httpVersion, rawHeaders }, stream, head] = args as [
-    IncomingMessage,
-    Duplex,
-    Uint8Array,
-  ];
-  if (this.listeners("upgrade").length > 1) return;
+function replayWithoutUpgrade(
+  server: HttpServer,
+  { method, url, httpVersion, rawHeaders }: IncomingMessage,
+  stream: Duplex,
+  head: Uint8Array,
+): void {
   const lines = [`${method} ${url} HTTP/${httpVersion}`];
   for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
     const name = rawHeaders[index] ?? "";
@@ -214,7 +207,7 @@ function answerWithoutUpgrade(this: HttpServer, ...args: unknown[]): void {
   stream.unshift(head);
   // Node decodes headers as Latin-1, so they are encoded as Latin-1 again.
   stream.unshift(`${lines.join("\r\n")}\r\n\r\n`, "latin1");
-  this.emit("encrypted" in stream ? "secureConnection" : "connection", stream);
+  server.emit("encrypted" in stream ? "secureConnection" : "connection", stream);
 }
 
 function ignore(): void {}

@@ -214,15 +214,21 @@ describe("a server of node:http", () => {
     };
     expect(await statusOf("/other")).toBe(200);
     // Imitates Java's HTTP client, which asks for an upgrade to h2c in its first request.
-    const java = net.connect(port, "127.0.0.1");
-    ends.push(() => java.destroy());
-    let answer = "";
-    java.on("data", (data) => answer += data);
-    const headers = "host: a\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 5";
-    java.write(`POST /upload HTTP/1.1\r\n${headers}\r\n\r\n body`);
-    await until("the application has got the body", () => answer.includes("application: /upload body"));
+    const expectH2cAnswer = async (request: string, expected: string): Promise<void> => {
+      const java = net.connect(port, "127.0.0.1");
+      ends.push(() => java.destroy());
+      let answer = "";
+      java.on("data", (data) => answer += data);
+      const headers = "host: localhost\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 5";
+      java.write(`${request} HTTP/1.1\r\n${headers}\r\n\r\n body`);
+      await until(`the answer contains ${expected}`, () => answer.includes(expected));
+    };
+    await expectH2cAnswer("POST /upload", "application: /upload body");
     server.on("upgrade", refuse);
     expect(await statusOf("/other")).toBe(400);
+    expect(await statusOf("/node/socket-of-the-application")).toBe(400);
+    await expectH2cAnswer("POST /upload", "Not mine");
+    await expectH2cAnswer("POST /node/api/messages/nobody", '"delivered":false');
     await expectEcho({ port }, "/chat");
     expect(cluster.port).toBe(port);
     const get = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${port}${path}`);

@@ -215,3 +215,13 @@ export function failureResponse({ logger }: Pick<ClientSettings, "logger">, thro
 export function closingResponse(): Response {
   return errorResponse(503, "not-running", "the server is closing");
 }
+
+/**
+ * Whether the request asks for a WebSocket. Requests for other upgrades, such as h2c, are answered as
+ * ordinary requests.
+ */
+export function wantsWebSocket(
+  incoming: { readonly headers: { readonly upgrade?: string | undefined } },
+): boolean {
+  return incoming.headers.upgrade?.toLowerCase() === "websocket";
+}

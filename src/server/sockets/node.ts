@@ -22,6 +22,7 @@ import {
   KEEP_ALIVE_MS,
   notAHandshake,
   type TcpEnd,
+  wantsWebSocket,
 } from "./exchange.ts";
 import { ConnectionLimiter, connectionsInMemory } from "./connection_limiter.ts";
 import { ensureTlsBackpressure, guardTlsConnection } from "./deno_tls.ts";
@@ -265,14 +266,6 @@ function endOf({ remoteAddress, remotePort }: TcpSocket): TcpEnd {
  */
 function destroyThis(this: Duplex): void {
   this.destroy();
-}
-
-/**
- * Whether the request asks for a WebSocket. Requests for other upgrades, such as h2c, are answered as
- * ordinary requests.
- */
-function wantsWebSocket(incoming: IncomingMessage): boolean {
-  return incoming.headers.upgrade?.toLowerCase() === "websocket";
 }
 
 /** Returns the handshake as a Request, or undefined if it is not a GET or has an invalid URL or header. */
