@@ -152,11 +152,12 @@ export function nodeRoutes(
  */
 function readiness(c: HttpContext, cluster: ServedCluster): Response {
   const reasons: string[] = [];
-  if (!cluster.running) reasons.push("the node is not running");
-  else if (cluster.view().role === "witness") reasons.push("the node is a witness, which accepts no clients");
+  const view = cluster.running ? cluster.view() : undefined;
+  if (view === undefined) reasons.push("the node is not running");
+  else if (view.role === "witness") reasons.push("the node is a witness, which accepts no clients");
   else if (cluster.serving.turnAway("/", null) !== null) {
     reasons.push("the node sends its clients to other nodes");
-  } else if (cluster.view().nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {
+  } else if (view.nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {
     reasons.push("the node will soon send its clients to other nodes");
   } else if (!cluster.ready) reasons.push("the node does not know the connections of the other nodes yet");
   const problem = hostingProblem(c, cluster);
