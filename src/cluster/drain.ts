@@ -2,13 +2,12 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Clock } from "../lib/clock.ts";
 import { sleep } from "../lib/clock.ts";
-import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
-import { checkOptions, DURATION_RULE, oneOf, type OptionRules } from "../lib/option_rules.ts";
 import { CONTROL, type Links, MESSAGES } from "../link/contract.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
-import type { ClusterEvents, DrainBatch, DrainOptions, DrainReport } from "./contract.ts";
+import type { ClusterEvents, DrainBatch, DrainReport } from "./contract.ts";
+import type { DrainSettings } from "./drain_options.ts";
 import { ARRIVED_SHARE, BATCH_MS_MAX, BATCH_SIZE_FIRST, nextBatchSize } from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
@@ -27,35 +26,6 @@ const CHECK_MS = 20;
  * The drain stops waiting for redirected clients if none has reconnected to another node for this many ms.
  */
 const PATIENCE_MS = 5_000;
-
-/** The default of `DrainOptions.deadlineMs`. */
-const DEADLINE_MS_DEFAULT = 30_000;
-
-const OPTION_RULES: OptionRules<DrainOptions> = {
-  force: [oneOf(true, false), "true or false"],
-  deadlineMs: DURATION_RULE,
-  noticeMs: DURATION_RULE,
-  signal: [(value) => value instanceof AbortSignal, "an AbortSignal"],
-};
-
-/** `DrainOptions` with the defaults applied. */
-export interface DrainSettings {
-  readonly force: boolean;
-  readonly deadlineMs: number;
-  readonly noticeMs: number;
-  readonly signal: AbortSignal | undefined;
-}
-
-/** Checks the options and applies the defaults. `action` appears in error messages: "cannot <action>". */
-export function resolveDrainOptions(action: string, options: DrainOptions): DrainSettings {
-  if (typeof (options as unknown) !== "object" || options === null) {
-    const rule = "the options must be an object such as { force: true }";
-    throw new FlotillaError("invalid-option", `cannot ${action}: ${rule}, not ${shown(options)}`);
-  }
-  checkOptions<DrainOptions>(options, OPTION_RULES);
-  const { force = false, deadlineMs = DEADLINE_MS_DEFAULT, noticeMs = 0, signal } = options;
-  return { force, deadlineMs, noticeMs, signal };
-}
 
 /** The node components that a drain uses. */
 export interface DrainParts {

@@ -35,7 +35,8 @@ import type {
   ListOptions,
   RejectionKind,
 } from "./contract.ts";
-import { Drain, type DrainParts, type DrainSettings, resolveDrainOptions } from "./drain.ts";
+import { Drain, type DrainParts } from "./drain.ts";
+import { type DrainSettings, resolveDrainOptions } from "./drain_options.ts";
 import { ConnectionHealth } from "./health.ts";
 import { Joining } from "./joining.ts";
 import { NodeStatuses, STATUS_PORT } from "./node_status.ts";

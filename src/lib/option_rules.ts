@@ -3,7 +3,6 @@
  * rejected.
  */
 import { FlotillaError, shown } from "./errors.ts";
-import { TIMER_MS_MAX } from "./limits.ts";
 
 export type Check = (value: unknown) => boolean;
 
@@ -78,9 +77,5 @@ export function having(...methods: readonly string[]): Check {
 export const text: Check = (value) => typeof value === "string" && value.length > 0 && value.isWellFormed();
 export const callable: Check = (value) => typeof value === "function";
 
-export const DURATION_RULE: readonly [Check, string] = [
-  (value) => typeof value === "number" && value >= 0 && value <= TIMER_MS_MAX,
-  `milliseconds from 0 to ${TIMER_MS_MAX}`,
-];
 export const CLOCK_RULE: readonly [Check, string] = [having("now", "wallTime", "timer"), "a clock"];
 export const LOGGER_RULE: readonly [Check, string] = [having("debug", "info", "warn", "error"), "a logger"];

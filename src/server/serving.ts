@@ -1,5 +1,5 @@
 import type { Channels } from "../channel/channels.ts";
-import type { Cluster, RejectionKind } from "../cluster/contract.ts";
+import type { Cluster, DrainOptions, RejectionKind } from "../cluster/contract.ts";
 import type { MemberOptions } from "../channel/contract.ts";
 import type { Pace } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
@@ -255,6 +255,6 @@ export interface RouteOptions {
   readonly apiToken?: string;
   /** Additional API tokens, each mapped to its scope, for example `{ [token]: "send" }`. */
   readonly apiTokens?: Readonly<Record<string, ApiRight>>;
-  /** Called for `POST /api/shutdown`. Default: `cluster.shutdown()`. */
-  readonly shutdown?: (options: { force: boolean; noticeMs: number }) => Promise<unknown>;
+  /** Called for `POST /api/shutdown`, with the posted options. Default: `cluster.shutdown()`. */
+  readonly shutdown?: (options: DrainOptions) => Promise<unknown>;
 }

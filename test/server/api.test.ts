@@ -370,21 +370,22 @@ describe("requests to leave the cluster", () => {
     await until("the cluster leaves", () => cluster.shutdowns.length === 1);
     expect((await ask(cluster, "POST /api/shutdown", { init: { body: '{"force":true}' } })).status).toBe(202);
     await until("the cluster leaves by force", () => cluster.shutdowns.length === 2);
-    expect(cluster.shutdowns).toEqual([{ force: false, noticeMs: 0 }, { force: true, noticeMs: 0 }]);
+    expect(cluster.shutdowns).toEqual([{}, { force: true }]);
   });
 
   test("POST /api/drain moves the clients away without a shutdown, and DELETE /api/drain cancels the drain", async () => {
-    expect(await ask(cluster, "POST /api/drain", { init: { body: '{"noticeMs":8000}' } })).toMatchObject({
+    const body = '{"noticeMs":8000,"deadlineMs":5000}';
+    expect(await ask(cluster, "POST /api/drain", { init: { body } })).toMatchObject({
       status: 202,
       body: { status: "draining" },
     });
     await until("the drain begins", () => cluster.drains.length === 1);
     expect((await ask(cluster, "DELETE /api/drain")).status).toBe(200);
-    expect(cluster.drains).toEqual([{ force: false, noticeMs: 8_000 }, "ended"]);
+    expect(cluster.drains).toEqual([{ noticeMs: 8_000, deadlineMs: 5_000 }, "ended"]);
   });
 
-  test("POST /api/shutdown answers 400 if `force` or `noticeMs` is invalid", async () => {
-    for (const body of ['{"force":"yes"}', '{"noticeMs":"5"}', '{"noticeMs":-1}', '{"noticeMs":1e99}']) {
+  test("POST /api/shutdown answers 400 if an option is invalid or unknown", async () => {
+    for (const body of ['{"force":"yes"}', '{"noticeMs":"5"}', '{"deadlineMs":1e99}', '{"forced":true}']) {
       expect((await ask(cluster, "POST /api/shutdown", { init: { body } })).status).toBe(400);
     }
   });

@@ -1,6 +1,8 @@
+import type { DrainOptions } from "../../cluster/contract.ts";
+import { DRAIN_RULES } from "../../cluster/drain_options.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
 import { Hono, type HonoApp } from "../../lib/hono.ts";
-import { DURATION_RULE } from "../../lib/option_rules.ts";
+import { checkOptions } from "../../lib/option_rules.ts";
 import type { ServerBindings } from "../contract.ts";
 import { errorResponse, thrownResponse } from "../errors.ts";
 import type { RouteOptions, ServedCluster } from "../serving.ts";
@@ -95,23 +97,17 @@ async function leave(
   c: HttpContext,
   cluster: ServedCluster,
   status: string,
-  start: (options: { force: boolean; noticeMs: number }) => Promise<unknown>,
+  start: (options: DrainOptions) => Promise<unknown>,
 ): Promise<Response> {
   const { clock, logger } = cluster.serving;
   const body = await readBody(c.req.raw, DRAIN_BODY_BYTES_MAX, clock);
   if (body instanceof Response) return body;
-  const { force = false, noticeMs = 0 } = body.byteLength === 0 ? {} : parseJson(body);
-  if (typeof force !== "boolean") {
-    throw new FlotillaError("malformed", `force must be true or false, not ${shown(force)}`);
-  }
-  const [isDuration, rule] = DURATION_RULE;
-  if (typeof noticeMs !== "number" || !isDuration(noticeMs)) {
-    throw new FlotillaError("malformed", `noticeMs must be ${rule}, not ${shown(noticeMs)}`);
-  }
+  const options = body.byteLength === 0 ? {} : parseJson(body);
+  checkOptions<DrainOptions>(options, DRAIN_RULES);
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
   clock.timer(0, () => {
     // `start` may be the application's `shutdown` option, which may throw synchronously or return no promise.
-    Promise.resolve({ force, noticeMs }).then(start)
+    Promise.resolve(options).then(start)
       .catch((thrown) => logger.error(`the request ${c.req.path} failed`, describeThrown(thrown)));
   });
   return c.json({ status }, 202);
