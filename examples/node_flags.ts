@@ -26,6 +26,7 @@ export interface NodeSettings {
   readonly witness?: string;
   readonly electionTimeoutMs?: number;
   readonly heartbeatMs?: number;
+  readonly noticeMs?: number;
   readonly rebalance?: boolean;
   readonly dev?: boolean;
 }
@@ -171,6 +172,11 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       name: "heartbeatMs",
       kind: milliseconds,
       help: "time between two heartbeats of the leader (default: 100)",
+    },
+    {
+      name: "noticeMs",
+      kind: milliseconds,
+      help: "how long /readyz answers 503 before clients move away (default: none)",
     },
     {
       name: "rebalance",

@@ -38,14 +38,14 @@ async function run(settings: NodeSettings & { readonly id: string }): Promise<vo
   // first.
   const { createCluster, FlotillaError, serve } = await import("../mod.ts");
   try {
-    const { host = "127.0.0.1", port = PORT_DEFAULT, dev = false } = settings;
+    const { host = "127.0.0.1", port = PORT_DEFAULT, dev = false, noticeMs } = settings;
     const apiToken = settings.apiToken ?? (dev ? undefined : crypto.randomUUID());
     const cluster = createCluster(optionsOf(settings, host, port));
     cluster.on("fatal", ({ message }) => fail(1, message));
     cluster.on("drain", ({ left, moved, batch }) => log.info("clients move", { batch, moved, left }));
     let listener: Listener | undefined = undefined;
     const leave = async (options: DrainOptions): Promise<void> => {
-      const { moved, refused, timedOut, ms } = await cluster.shutdown(options);
+      const { moved, refused, timedOut, ms } = await cluster.shutdown({ noticeMs, ...options });
       await listener?.close();
       const others = [[refused, "found no other node"], [timedOut, "did not arrive in time"]] as const;
       const rest = others.filter(([count]) => count > 0).map(([count, what]) => `, ${count} ${what}`).join(

@@ -59,6 +59,20 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
     expect(client.closeFrame()?.code).toBe(1001);
   }, PATIENCE_MS);
 
+  test("with --notice-ms, a node is unready after SIGTERM, but still accepts clients", async () => {
+    const { node, port } = await startNode(runtime, ["--port", "0", "--notice-ms", "600000"]);
+    node.signal("SIGTERM");
+    await until("the node is unready", async () => {
+      const { status } = await json(`http://127.0.0.1:${port}/readyz`) as { status: string };
+      return status === "unready";
+    });
+    const client = await RawClient.connect(port, "/ws?id=alice");
+    await until("the client is connected", () => client.status === 101);
+    expect(await json(`http://127.0.0.1:${port}/api/messages/alice`, { method: "POST", body: "hello" }))
+      .toMatchObject({ delivered: true });
+    client.destroy();
+  }, PATIENCE_MS);
+
   test("a second signal makes a node exit immediately", async () => {
     const { node, port } = await startNode(runtime, ["--port", "0"]);
     const unfinished = holdUp(port);
@@ -197,7 +211,7 @@ test("attach() preserves the body of an h2c upgrade request on Node versions wit
   // an upgrade.
   const { shouldUpgradeCallback } = server;
   Object.assign(server, { shouldUpgradeCallback: undefined });
-  attach(new FakeCluster(), server);
+  attach(new FakeCluster(), server, { apiPath: "/node" });
   Object.assign(server, { shouldUpgradeCallback });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const client = net.connect((server.address() as net.AddressInfo).port, "127.0.0.1");
@@ -207,6 +221,9 @@ test("attach() preserves the body of an h2c upgrade request on Node versions wit
   client.write(`POST / HTTP/1.1\r\n${headers}\r\n\r\nbo`);
   client.write("dy");
   await until("the application has sent the body back", () => answer.includes("body"));
+  server.on("upgrade", (_request, stream) => stream.destroy());
+  client.write(`GET /node/healthz HTTP/1.1\r\n${headers}\r\n\r\nbody`);
+  await until("the node has answered despite the application's listener", () => answer.includes('"ok"'));
   client.destroy();
   server.close();
 });
