@@ -120,7 +120,7 @@ export const CANCEL_REASON_BYTES_MAX = 1_024;
  * The maximum size of a `renewal` message, in bytes. Its parameters become part of a URL, so it has the same
  * limit as a URL.
  */
-const RENEWAL_BYTES_MAX = 16_384;
+export const RENEWAL_BYTES_MAX = 16_384;
 /** The maximum size of a client's `reply` that contains an error, in bytes. */
 const ERROR_REPLY_BYTES_MAX = 4_096;
 /** If a message to a client exceeds this many bytes, a `long` frame announces it first. */

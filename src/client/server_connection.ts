@@ -9,6 +9,7 @@ import {
   KIND,
   LONG_UPLOAD_BYTES,
   malformed,
+  RENEWAL_BYTES_MAX,
   type ReplyData,
   type ToClient,
 } from "../client_protocol.ts";
@@ -300,7 +301,9 @@ export class ServerConnection implements StreamFeedback {
 
   async #renew(): Promise<void> {
     try {
-      this.#socket.send(encodeRenewal(await this.#settings.query?.() ?? {}));
+      const renewal = encodeRenewal(await this.#settings.query?.() ?? {});
+      // The node would answer a longer one with a final close. Without it, the client reconnects at the expiry.
+      if (renewal.byteLength <= RENEWAL_BYTES_MAX) this.#socket.send(renewal);
     } catch {
       // The application's `query` function has failed. The error can be ignored here, because the node will
       // ask for the credentials again. If `query` keeps failing, the node closes the connection. The client

@@ -173,6 +173,18 @@ describe("query", () => {
     client.close();
   });
 
+  test("the client does not send a renewal that the node would refuse as too long", async () => {
+    const node = new FakeNode();
+    const tokens = ["first", "x".repeat(17_000), "short"];
+    const client = await node.connect({ query: () => ({ token: tokens.shift() ?? "" }) });
+    const socket = onlySocket(node);
+    const renewal = new Promise<string | Bytes>((resolve) => socket.send = resolve);
+    socket.say(encodeRenew());
+    socket.say(encodeRenew());
+    expect(decodeRenewal(await renewal as Bytes)).toEqual({ token: "short" });
+    client.close();
+  });
+
   test("connecting fails with `timeout` if the option `query` takes longer than connectTimeoutMs", async () => {
     const clock = new SimClock();
     let said: unknown;
