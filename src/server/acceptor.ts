@@ -13,6 +13,7 @@ import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import { ensureTlsBackpressure } from "./sockets/deno_tls.ts";
 import { remoteAddress, type WantedUpgrade } from "./sockets/exchange.ts";
 import { OpenSockets } from "./sockets/open_sockets.ts";
+import { hasLongHost } from "./sockets/plain_path.ts";
 import { openStandard, type ServerWebSocket } from "./sockets/standard_sockets.ts";
 import { firstOffer } from "./upgrade.ts";
 
@@ -115,9 +116,10 @@ function readHandshake({ url = "/", headers, socket = {} }: Handshake, proxies: 
   const get = (name: string): string | null =>
     headers instanceof Headers ? headers.get(name) : headers[name]?.toString() ?? null;
   const { remoteAddress: address, remotePort: port } = socket;
+  const base = hasLongHost(get("host")) ? UNKNOWN_HOST : `http://${get("host")}`;
   return {
     // The client may have sent an invalid URL or `Host` header.
-    url: (URL.parse(url, `http://${get("host")}`) ?? URL.parse(url, UNKNOWN_HOST))?.href ?? UNKNOWN_HOST,
+    url: (URL.parse(url, base) ?? URL.parse(url, UNKNOWN_HOST))?.href ?? UNKNOWN_HOST,
     remote: address === undefined ? undefined : proxies.clientOf(remoteAddress({ address, port }), { get }),
     offer: firstOffer(get("sec-websocket-protocol") ?? ""),
   };

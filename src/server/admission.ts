@@ -12,15 +12,20 @@ import type { RejectionKind } from "../cluster/contract.ts";
 import type { RemoteAddress } from "./contract.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
 import type { Pace } from "./sockets/pace.ts";
-import { decoded } from "./sockets/plain_path.ts";
+import { decoded, hasLongHost } from "./sockets/plain_path.ts";
 import { withDeadline } from "./with_deadline.ts";
 
 const RANDOM_ID_BYTES = 16;
+/** The maximum number of parameters in a URL, not counting `channel`. Thousands would be slow to parse. */
+const URL_PARAMETERS_MAX = 200;
 /**
  * The maximum number of parameters in a URL with invalid percent-encoding, such as `%ff`. Node's parser
  * creates an error for each invalid parameter, so thousands of them would block the event loop.
  */
 const MALFORMED_URL_PARAMETERS_MAX = 32;
+
+/** Matches the start of each parameter other than `channel`. */
+const OTHER_PARAMETERS = /(?:^[^?]*\?|&)(?!channel=)/g;
 
 /** The reason that a client gets when the node has no memory for it. */
 export const NO_MEMORY = "too much data waits for other clients (clientBytesMax)";
@@ -51,7 +56,7 @@ export interface OwnPages {
 export function originAllowed(headers: Headers, origins: "*" | readonly string[], own: OwnPages): boolean {
   const origin = headers.get("origin");
   if (origin === null || origins === "*") return true;
-  const page = URL.parse(origin);
+  const page = hasLongHost(origin) ? null : URL.parse(origin);
   if (page === null) return false;
   const isPageOf = (url: string): boolean => isSameOrigin(URL.parse(url), page);
   if (origins.some(isPageOf)) return true;
@@ -159,9 +164,12 @@ export type Admission =
 
 /** Returns a refusal if the query of `url` would be slow to parse. Must be called before the query is read. */
 function refusalOfUrl(url: string): Admission | undefined {
+  const refuse = (reason: string): Admission => refused("bad-request", CLOSE.unauthorized, reason);
+  if ((url.match(OTHER_PARAMETERS)?.length ?? 0) > URL_PARAMETERS_MAX) {
+    return refuse(`the query may have at most ${URL_PARAMETERS_MAX} parameters other than channel`);
+  }
   const isSlow = decoded(url) === undefined && url.split("&").length > MALFORMED_URL_PARAMETERS_MAX;
-  if (!isSlow) return undefined;
-  return refused("bad-request", CLOSE.unauthorized, "the query must be percent-encoded UTF-8");
+  return isSlow ? refuse("the query must be percent-encoded UTF-8") : undefined;
 }
 
 /** Identifies the client of one handshake. */

@@ -527,7 +527,8 @@ function urlToRepeat(url: string, ownId: boolean): string | undefined {
  */
 function channelsIn(url: string): string[] | undefined {
   const { search, searchParams } = new URL(url);
-  const isMalformed = search.slice(1).split("&")
+  // The first test is only a shortcut, because the second is slow for thousands of parameters.
+  const isMalformed = decoded(search) === undefined && search.slice(1).split("&")
     .some((parameter) => new URLSearchParams(parameter).has("channel") && decoded(parameter) === undefined);
   return isMalformed ? undefined : searchParams.getAll("channel");
 }

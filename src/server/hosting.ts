@@ -11,7 +11,7 @@ import { type BunUpgrader, upgradeRequest } from "./sockets/bun_sockets.ts";
 import { ConnectionLimiter } from "./sockets/connection_limiter.ts";
 import { exchange, invalidUrl, notAHandshake, type TcpEnd, type WantedUpgrade } from "./sockets/exchange.ts";
 import { OpenSockets } from "./sockets/open_sockets.ts";
-import { pathOf } from "./sockets/plain_path.ts";
+import { hasLongHost, pathOf } from "./sockets/plain_path.ts";
 import { openStandard } from "./sockets/standard_sockets.ts";
 import { type HttpContext, requestContext, setRequestContext } from "./upgrade.ts";
 
@@ -86,6 +86,7 @@ export function hosting(
     const host = requestContext(c) === undefined ? hostOf(c, settings.clock) : undefined;
     if (host === undefined) return await next();
     const request = c.req.raw;
+    if (hasLongHost(request.headers.get("host"))) return void (c.res = invalidUrl());
     // The base is for requests without a Host header, whose URL is only a path on Bun.
     if (!URL.canParse(request.url, "http://localhost")) return void (c.res = invalidUrl());
     const { limiter, sockets } = await (opening ??= open(host));

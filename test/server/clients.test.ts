@@ -211,6 +211,12 @@ describe("upgrade requests from different origins", () => {
       403,
     ],
     ["an unlisted page", { origin: "http://app.example" }, { origins: ["https://app.example"] }, 403],
+    [
+      "a listed page whose origin is padded to an impossible length",
+      { origin: `https://app.example:${"0".repeat(300)}443` },
+      { origins: ["https://app.example"] },
+      403,
+    ],
     ["any page if the option origins is *", { origin: "https://evil.example" }, { origins: "*" }, 101],
     [
       "a page whose name an attacker resolves to 127.0.0.1, without authentication",

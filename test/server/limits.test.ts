@@ -808,6 +808,31 @@ describe("input that is cheap to send but expensive to handle", () => {
     expect(client.status).toBe(400);
   });
 
+  test.each([...ADAPTERS])("a request with an impossibly long host gets 400 (%s)", async (adapter) => {
+    const { listener } = await start(adapter);
+    const statusOf = async (target: string, headers: Record<string, string>): Promise<number> => {
+      const client = await RawClient.connect(listener.port, target, headers);
+      ends.push(() => client.destroy());
+      await until("it is answered", () => client.head !== "");
+      return client.status;
+    };
+    const longest = `${"a".repeat(63)}.`.repeat(3) + `${"a".repeat(61)}.:65535`;
+    expect(await statusOf("/plain", { host: longest })).toBe(101);
+    expect(await statusOf("/plain", { host: longest.replace(":", `${longest.slice(0, 64)}:`) })).toBe(400);
+    expect(await statusOf("/http", { host: "a".repeat(1_000), upgrade: "none" })).toBe(400);
+  });
+
+  test("a client is refused if its URL has more than 200 parameters other than `channel`", async () => {
+    const { cluster, listener } = await served({});
+    await connect(listener, undefined, `/ws?${"a&".repeat(199)}a`);
+    const client = await connect(listener, undefined, `/ws?${"a&".repeat(200)}a`);
+    await until(
+      "it is refused or admitted",
+      () => client.frames.length > 0 || cluster.connections.size === 2,
+    );
+    expect([client.closeFrame()?.code, cluster.connections.size]).toEqual([4001, 1]);
+  });
+
   test("a client is refused if its URL has many parameters with invalid percent-encoding", async () => {
     const { cluster, listener } = await served({});
     await connect(listener, undefined, "/ws?zoom=100%");

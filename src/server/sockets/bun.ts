@@ -22,7 +22,7 @@ import {
 } from "./exchange.ts";
 import { LingeringSockets } from "./bun_lingering.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
-import { decoded, SEGMENTS_MAX } from "./plain_path.ts";
+import { decoded, hasLongHost, SEGMENTS_MAX } from "./plain_path.ts";
 import { RequestBursts } from "./request_bursts.ts";
 import { Upload } from "./upload.ts";
 
@@ -100,6 +100,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
         const pause = bursts.pause();
         if (pause !== undefined) await pause;
         if (isClosing) return closingResponse();
+        if (hasLongHost(given.headers.get("host"))) return invalidUrl();
         const request = given.url.startsWith("/") ? withHost(given) : given;
         if (!URL.canParse(request.url)) return invalidUrl();
         const path = sentPath(request.url, given.params);

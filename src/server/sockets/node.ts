@@ -29,7 +29,7 @@ import { ensureTlsBackpressure, guardTlsConnection } from "./deno_tls.ts";
 import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
-import { pathOf } from "./plain_path.ts";
+import { hasLongHost, pathOf } from "./plain_path.ts";
 import { RequestBursts } from "./request_bursts.ts";
 import { Upload } from "./upload.ts";
 import { BunWsSocket } from "./ws_bun_socket.ts";
@@ -55,6 +55,7 @@ const PIPELINED_MAX = 100;
 /** The maximum number of headers in a request. On Deno, building `Headers` takes quadratic time. */
 const HEADERS_MAX = 200;
 const TOO_MANY_HEADERS = errorBody("too-large", `a request may have at most ${HEADERS_MAX} headers`);
+const LONG_HOST = errorBody("bad-request", "the host of the request is too long");
 
 /** Answers the requests and handshakes of a `node:http` server. */
 export interface NodeHandlers {
@@ -160,9 +161,10 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       unanswered.set(socket, count);
       if (count > PIPELINED_MAX) return void socket.destroy();
       outgoing.once("finish", () => unanswered.set(socket, (unanswered.get(socket) ?? 1) - 1));
-      if (!hasTooManyHeaders(incoming)) return void request(incoming, outgoing);
-      outgoing.writeHead(431, { connection: "close", "content-type": "application/json" });
-      outgoing.end(JSON.stringify(TOO_MANY_HEADERS));
+      const problem = problemOfHead(incoming);
+      if (problem === undefined) return void request(incoming, outgoing);
+      outgoing.writeHead(problem.status, { connection: "close", "content-type": "application/json" });
+      outgoing.end(JSON.stringify(problem.body));
     },
     upgrade(incoming, stream, head) {
       stream.on("error", destroyThis);
@@ -171,8 +173,9 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       const path = pathOf(incoming.url ?? "");
       const refusal = settings.refuse?.(path, incoming.headers["sec-websocket-protocol"]);
       if (refusal !== undefined) return void tcp.end(refusalText(refusal)).destroySoon();
-      if (hasTooManyHeaders(incoming)) {
-        return void answerWith(Response.json(TOO_MANY_HEADERS, { status: 431 }), incoming, tcp);
+      const problem = problemOfHead(incoming);
+      if (problem !== undefined) {
+        return void answerWith(Response.json(problem.body, { status: problem.status }), incoming, tcp);
       }
       const handshake = requestOf(incoming);
       if (handshake === undefined) return void answerWith(notAHandshake(), incoming, tcp);
@@ -252,8 +255,12 @@ function closeAfter(outgoing: ServerResponse, tcp: TcpSocket): void {
   else outgoing.once("finish", () => tcp.destroy());
 }
 
-function hasTooManyHeaders({ rawHeaders }: IncomingMessage): boolean {
-  return rawHeaders.length / 2 > HEADERS_MAX;
+/** Returns the answer to a request that would be slow to convert to a `Request`, or undefined for other requests. */
+function problemOfHead(
+  { rawHeaders, headers, url }: IncomingMessage,
+): { status: number; body: object } | undefined {
+  if (rawHeaders.length / 2 > HEADERS_MAX) return { status: 431, body: TOO_MANY_HEADERS };
+  return hasLongHost(headers.host, url) ? { status: 400, body: LONG_HOST } : undefined;
 }
 
 function endOf({ remoteAddress, remotePort }: TcpSocket): TcpEnd {

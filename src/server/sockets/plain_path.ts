@@ -6,6 +6,9 @@
 /** The maximum number of segments in a path. */
 export const SEGMENTS_MAX = 64;
 
+/** The maximum length of a host with its scheme and port. A DNS name has at most 253 characters. */
+const HOST_LENGTH_MAX = 300;
+
 /** Matches the scheme and host of a request target in absolute form (RFC 9112, 3.2.2). */
 const ORIGIN = /^https?:\/\/[^/?#]*/i;
 /** Matches paths that contain `//` or a dot segment (`.` or `..`). A dot may be written as `%2e`. */
@@ -17,6 +20,14 @@ const OTHER_SPELLING = /[\\#]|%(3[0-9]|[46][1-9a-f]|[57][0-9a])/i;
 export function pathOf(target: string): string {
   const path = target.replace(ORIGIN, "").split("?", 1)[0] ?? "";
   return path === "" ? "/" : path;
+}
+
+/**
+ * Whether a `Host` or `Origin` header, or the host in a request target, is longer than any real one. Must be checked
+ * before a URL is parsed, because Bun's parser can take time quadratic in the length of the host.
+ */
+export function hasLongHost(header: string | null | undefined, target = ""): boolean {
+  return [header, ORIGIN.exec(target)?.[0]].some((host) => (host?.length ?? 0) > HOST_LENGTH_MAX);
 }
 
 /** Whether every proxy and server interprets `path` in the same way. */
