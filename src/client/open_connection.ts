@@ -87,6 +87,10 @@ class Attempt {
 
   #onError = ({ message }: SocketEvent): void => {
     if (typeof message === "string") this.#problem ||= message;
+    if (this.#socket !== undefined || this.#settled) return;
+    // After a failed handshake, Node 22 reports no `close`. Other runtimes report it at once, with more details.
+    this.#timer?.cancel();
+    this.#timer = this.#settings.clock.timer(0, () => this.#closedEarly(0, ""));
   };
 
   #onClose = ({ code, reason }: SocketEvent): void => {

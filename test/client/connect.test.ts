@@ -185,6 +185,11 @@ describe("query", () => {
     client.close();
   });
 
+  test("connecting fails at once if the WebSocket reports an error but no close, as on Node 22", async () => {
+    const node = new FakeNode((socket) => socket.fail("refused", false));
+    await expect(node.connect({ connectTimeoutMs: 3_000 })).rejects.toMatchObject({ code: "node-lost" });
+  });
+
   test("connecting fails with `timeout` if the option `query` takes longer than connectTimeoutMs", async () => {
     const clock = new SimClock();
     let said: unknown;

@@ -106,9 +106,9 @@ export class FakeSocket implements StandardWebSocket {
     this.#tell({ type: "close", code, reason });
   }
 
-  fail(message: string): void {
+  fail(message: string, isCloseReported = true): void {
     this.#tell({ type: "error", message });
-    this.lose(1006);
+    if (isCloseReported) this.lose(1006);
   }
 
   begin(stream: number, head: Partial<StreamHead> = {}): void {
