@@ -14,7 +14,8 @@ import { install, root, run, tool } from "./install.mjs";
 import { withStaticImport } from "./static_import.mjs";
 
 const { engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
-const nodeNeeded = engines.node.replace(">=", "");
+// The range has the form "^22.21 || >=24.9".
+const [oldMajor, oldMinor, newMajor, newMinor] = engines.node.match(/\d+/g);
 
 /** Maps each entry point in package.json to the module that the entry point loads. */
 const EXPORTED = {
@@ -29,10 +30,11 @@ const requireNode =
   `// Deno and Bun also report a Node version, so skip them. createCluster() checks their own versions.
 const own = globalThis.process?.versions;
 if (own?.node !== undefined && own.bun === undefined && !("Deno" in globalThis)) {
-  const needed = "${nodeNeeded}".split(".").map(Number);
   const [major, minor] = own.node.split(".").map(Number);
-  if (major < needed[0] || (major === needed[0] && minor < needed[1])) {
-    throw new Error(\`flotilla needs Node ${nodeNeeded} or later, and this is Node \${own.node}.\`);
+  const isSupported = major > ${newMajor} || (major === ${newMajor} && minor >= ${newMinor}) ||
+    (major === ${oldMajor} && minor >= ${oldMinor});
+  if (!isSupported) {
+    throw new Error(\`flotilla needs Node ${engines.node}, and this is Node \${own.node}.\`);
   }
 }
 `;

@@ -38,7 +38,7 @@ export interface HttpServer {
   listeners(event: string): unknown[];
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   emit(event: string, ...args: unknown[]): boolean;
-  /** Whether to emit `upgrade` for a request that asks for an upgrade. Node has this since 22.21 and 24.9. */
+  /** Whether to emit `upgrade` for a request that asks for an upgrade. */
   shouldUpgradeCallback?(incoming: IncomingMessage): boolean;
 }
 
@@ -158,56 +158,30 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   const all = [interceptor];
   interceptors.set(server, all);
   const { emit, shouldUpgradeCallback } = server;
-  /**
-   * Whether to ignore the request's `Upgrade` header. Java's HTTP client, for example, asks for h2c in ordinary
-   * requests. The application's `upgrade` listener would drop them.
-   */
-  const isOrdinary = (incoming: IncomingMessage): boolean =>
-    server.listeners("upgrade").every((listener) => listener === ignore) ||
-    (!wantsWebSocket(incoming) && all.some((each) => each.wantsRequest(incoming.url)));
-  const takeRequest = (...[incoming, outgoing]: Parameters<Interceptor["request"]>): boolean => {
-    const taker = all.find((each) => each.wantsRequest(incoming.url));
-    taker?.request(incoming, outgoing);
-    return taker !== undefined;
-  };
-  const takeUpgrade = (...[incoming, stream, head]: Parameters<Interceptor["upgrade"]>): boolean => {
-    const taker = all.find((each) => each.wantsUpgrade(incoming.url));
-    if (taker !== undefined) taker.upgrade(incoming, stream, head);
-    else if (isOrdinary(incoming)) replayWithoutUpgrade(server, incoming, stream, head);
-    else return false;
+  const takerOfUpgrade = (incoming: IncomingMessage): Interceptor | undefined =>
+    wantsWebSocket(incoming) ? all.find((each) => each.wantsUpgrade(incoming.url)) : undefined;
+  const takerOfRequest = (incoming: IncomingMessage): Interceptor | undefined =>
+    all.find((each) => each.wantsRequest(incoming.url));
+  server.emit = (event, ...args) => {
+    const takerOf = event === "upgrade" ? takerOfUpgrade : event === "request" ? takerOfRequest : undefined;
+    const taker = takerOf?.(args[0] as IncomingMessage);
+    if (taker === undefined) return Reflect.apply(emit, server, [event, ...args]);
+    Reflect.apply(event === "upgrade" ? taker.upgrade : taker.request, taker, args);
     return true;
   };
-  server.emit = (event, ...args) =>
-    (event === "request" && takeRequest(...args as Parameters<Interceptor["request"]>)) ||
-    (event === "upgrade" && takeUpgrade(...args as Parameters<Interceptor["upgrade"]>)) ||
-    Reflect.apply(emit, server, [event, ...args]);
+  const hasOtherListener = (): boolean => server.listeners("upgrade").length > 1;
   // The server emits `upgrade` events only if it has a listener for them.
-  server.on("upgrade", ignore);
+  server.on("upgrade", (_incoming, stream) => {
+    if (!hasOtherListener()) (stream as Duplex).destroy();
+  });
   if (shouldUpgradeCallback === undefined) return;
-  server.shouldUpgradeCallback = (incoming) =>
-    all.some((each) => each.wantsUpgrade(incoming.url)) ||
-    (!isOrdinary(incoming) && Reflect.apply(shouldUpgradeCallback, server, [incoming]));
-}
-
-/**
- * Passes a request back to the server without its `Upgrade` header. Only servers without `shouldUpgradeCallback`
- * need this: once they have an `upgrade` listener, they treat every request with that header as an upgrade.
- */
-function replayWithoutUpgrade(
-  server: HttpServer,
-  { method, url, httpVersion, rawHeaders }: IncomingMessage,
-  stream: Duplex,
-  head: Uint8Array,
-): void {
-  const lines = [`${method} ${url} HTTP/${httpVersion}`];
-  for (let index = 0; index + 1 < rawHeaders.length; index += 2) {
-    const name = rawHeaders[index] ?? "";
-    if (name.toLowerCase() !== "upgrade") lines.push(`${name}: ${rawHeaders[index + 1]}`);
-  }
-  stream.unshift(head);
-  // Node decodes headers as Latin-1, so they are encoded as Latin-1 again.
-  stream.unshift(`${lines.join("\r\n")}\r\n\r\n`, "latin1");
-  server.emit("encrypted" in stream ? "secureConnection" : "connection", stream);
+  // Java's HTTP client, for example, asks for an upgrade to h2c in ordinary requests. They must stay ordinary
+  // requests, unless they are for an application that has its own `upgrade` listener.
+  server.shouldUpgradeCallback = (incoming) => {
+    if (takerOfUpgrade(incoming) !== undefined) return true;
+    if (!wantsWebSocket(incoming) && takerOfRequest(incoming) !== undefined) return false;
+    return hasOtherListener() && Reflect.apply(shouldUpgradeCallback, server, [incoming]);
+  };
 }
 
 function ignore(): void {}

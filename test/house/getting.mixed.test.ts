@@ -437,7 +437,7 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
           timeoutMs: TEST_TIMEOUT_MS,
         });
         expect(ran.code).toBe(1);
-        const sentence = `flotilla needs Node ${nodeNeeded} or later, and this is Node ${version}.`;
+        const sentence = `flotilla needs Node ${manifest.engines.node}, and this is Node ${version}.`;
         expect(ran.output.split("\n").filter((line) => line === `Error: ${sentence}`)).toHaveLength(1);
       }
     },
@@ -464,7 +464,6 @@ new Hono<ServerBindings>().route("/", flotillaRoutes(createCluster({ nodeId: "a"
 const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
   engines: { node: string };
 };
-const nodeNeeded = manifest.engines.node.replace(">=", "");
 
 /**
  * Runs `npm pack` in `repository` and writes the tarball to the folder `into`. Returns the tarball's path.
@@ -518,15 +517,17 @@ async function tscOutput(
 }
 
 /**
- * Returns a command for each Node on the PATH that is older than version 22. An additional command runs the
- * current Node with its version faked as 20.
+ * Returns a command for each Node on the PATH that is older than version 22. Additional commands run the
+ * current Node with a faked, unsupported version.
  */
 function oldNodes(project: Folder): { command: string; args: string[]; version: string }[] {
-  const pretend = project.write(
-    "pretend.mjs",
-    `Object.defineProperty(process, "versions", { value: { ...process.versions, node: "20.1.0" } });\n`,
-  );
-  const old = [{ command: programOf("node"), args: ["--import", pretend], version: "20.1.0" }];
+  const old = ["20.1.0", "22.20.0", "23.11.0", "24.8.0"].map((version) => {
+    const pretend = project.write(
+      `pretend-${version}.mjs`,
+      `Object.defineProperty(process, "versions", { value: { ...process.versions, node: "${version}" } });\n`,
+    );
+    return { command: programOf("node"), args: ["--import", pretend], version };
+  });
   for (const folder of (process.env["PATH"] ?? "").split(":")) {
     const command = join(folder, "node");
     if (folder.includes("node_modules") || !existsSync(command)) continue;

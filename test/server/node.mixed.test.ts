@@ -203,29 +203,21 @@ describe.each(RUNTIMES)("a node on %s", (runtime) => {
   }, PATIENCE_MS);
 });
 
-test("attach() preserves the body of an h2c upgrade request on Node versions without shouldUpgradeCallback", async () => {
-  const server: Server & Pick<HttpServer, "shouldUpgradeCallback"> = createServer((request, response) => {
-    request.pipe(response);
-  });
-  // Node 22.18 has no `shouldUpgradeCallback`, and emits an `upgrade` event for every request that asks for
-  // an upgrade.
+test("attach() closes an unwanted upgrade on a server without shouldUpgradeCallback, instead of replaying it", async () => {
+  const urls: unknown[] = [];
+  const server: Server & Pick<HttpServer, "shouldUpgradeCallback"> = createServer(({ url }) =>
+    urls.push(url)
+  );
   const { shouldUpgradeCallback } = server;
   Object.assign(server, { shouldUpgradeCallback: undefined });
-  attach(new FakeCluster(), server, { apiPath: "/node" });
+  attach(new FakeCluster(), server);
   Object.assign(server, { shouldUpgradeCallback });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const client = net.connect((server.address() as net.AddressInfo).port, "127.0.0.1");
-  let answer = "";
-  client.on("data", (data) => answer += data);
-  const headers = "host: a\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 4";
-  client.write(`POST / HTTP/1.1\r\n${headers}\r\n\r\nbo`);
-  client.write("dy");
-  await until("the application has sent the body back", () => answer.includes("body"));
-  server.on("upgrade", (_request, stream) => stream.destroy());
-  client.write(`GET /node/healthz HTTP/1.1\r\n${headers}\r\n\r\nbody`);
-  await until("the node has answered despite the application's listener", () => answer.includes('"ok"'));
+  const client = await RawClient.connect((server.address() as net.AddressInfo).port, "/", { upgrade: "h2c" });
+  await until("the request is refused or handled", () => client.ended || urls.length > 0);
   client.destroy();
   server.close();
+  expect(urls).toEqual([]);
 });
 
 test("a listener on Node keeps running when it cannot accept some connections", async () => {
