@@ -89,6 +89,8 @@ describe("requests", () => {
     for (const path of ["/http", "/http?x=/../\\", "http://localhost/http"]) {
       expect([path, await statusOf(path, plain)]).toEqual([path, 200]);
     }
+    // A proxy reads the path `/x/http` here, but URL parsers take `x` for the host.
+    expect(await statusOf("http:///x/http", plain)).not.toBe(200);
     // `/http;x=1` is a different path from `/http`, and the fixture does not serve it.
     expect(await statusOf("/http;x=1", plain)).toBe(400);
     expect(await statusOf("http://localhost/echo")).toBe(101);

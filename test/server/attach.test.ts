@@ -224,6 +224,7 @@ describe("a server of node:http", () => {
       await until(`the answer contains ${expected}`, () => answer.includes(expected));
     };
     await expectH2cAnswer("POST /upload", "application: /upload body");
+    await expectH2cAnswer("POST /chat", "application: /chat body");
     server.on("upgrade", refuse);
     expect(await statusOf("/other")).toBe(400);
     expect(await statusOf("/node/socket-of-the-application")).toBe(400);
@@ -264,6 +265,18 @@ test.each(["a:99999", "["])(
     ends.push(() => client.destroy());
     await until("the server has answered", () => client.head !== "");
     expect(client.status).toBe(400);
+  },
+);
+
+test.each(["x/healthz?", "x\\healthz?", "x/healthz#"])(
+  "the Host header %s does not choose the route on the runtime's own server",
+  async (host) => {
+    const server = await serveApp(flotillaRoutes(cluster, options), cluster, options, { attach, bunSockets });
+    ends.push(() => server.close());
+    const client = await RawClient.connect(server.port, "/other", { host, upgrade: "", connection: "close" });
+    ends.push(() => client.destroy());
+    await until("the server has answered", () => client.head !== "");
+    expect([400, 404]).toContain(client.status);
   },
 );
 

@@ -819,6 +819,7 @@ describe("input that is cheap to send but expensive to handle", () => {
     const longest = `${"a".repeat(63)}.`.repeat(3) + `${"a".repeat(61)}.:65535`;
     expect(await statusOf("/plain", { host: longest })).toBe(101);
     expect(await statusOf("/plain", { host: longest.replace(":", `${longest.slice(0, 64)}:`) })).toBe(400);
+    expect(await statusOf("/plain", { host: "a", HOST: "a".repeat(1_000) })).toBe(400);
     expect(await statusOf("/http", { host: "a".repeat(1_000), upgrade: "none" })).toBe(400);
   });
 

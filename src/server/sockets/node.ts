@@ -257,10 +257,14 @@ function closeAfter(outgoing: ServerResponse, tcp: TcpSocket): void {
 
 /** Returns the answer to a request that would be slow to convert to a `Request`, or undefined for other requests. */
 function problemOfHead(
-  { rawHeaders, headers, url }: IncomingMessage,
+  { rawHeaders, url }: IncomingMessage,
 ): { status: number; body: object } | undefined {
   if (rawHeaders.length / 2 > HEADERS_MAX) return { status: 431, body: TOO_MANY_HEADERS };
-  return hasLongHost(headers.host, url) ? { status: 400, body: LONG_HOST } : undefined;
+  // `incoming.headers` has only the first `Host` header, but a `Request` has all of them.
+  const hosts = rawHeaders.filter((_value, index) =>
+    index % 2 === 1 && rawHeaders[index - 1]?.toLowerCase() === "host"
+  );
+  return hasLongHost(hosts.join(), url) ? { status: 400, body: LONG_HOST } : undefined;
 }
 
 function endOf({ remoteAddress, remotePort }: TcpSocket): TcpEnd {

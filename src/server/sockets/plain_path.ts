@@ -9,8 +9,11 @@ export const SEGMENTS_MAX = 64;
 /** The maximum length of a host with its scheme and port. A DNS name has at most 253 characters. */
 const HOST_LENGTH_MAX = 300;
 
-/** Matches the scheme and host of a request target in absolute form (RFC 9112, 3.2.2). */
-const ORIGIN = /^https?:\/\/[^/?#]*/i;
+/**
+ * Matches the scheme and host of a request target in absolute form (RFC 9112, 3.2.2). The host must not be empty:
+ * in `http:///a/b`, URL parsers take `a` for the host, while proxies take it for a part of the path.
+ */
+const ORIGIN = /^https?:\/\/[^/?#]+/i;
 /** Matches paths that contain `//` or a dot segment (`.` or `..`). A dot may be written as `%2e`. */
 const VANISHING_SEGMENT = /\/(?=\/)|\/(\.|%2e){1,2}(?=\/|$)/i;
 /** Matches paths with a backslash, a fragment, or an encoded ASCII letter or digit. */
