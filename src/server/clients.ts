@@ -209,7 +209,7 @@ function admit(
   }
   const endpoint = new URL(url).pathname;
   const { connectionId, ownId, identity } = admission;
-  const requestUrl = isSdk ? undefined : urlToRepeat(url, ownId);
+  const requestUrl = isSdk ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
   const { userId = null, tags = NO_TAGS, channels } = identity;
   const { recentCloses } = cluster.serving.channels;
   const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
@@ -530,5 +530,5 @@ function channelsIn(url: string): string[] | undefined {
   // The first test is only a shortcut, because the second is slow for thousands of parameters.
   const isMalformed = decoded(search) === undefined && search.slice(1).split("&")
     .some((parameter) => new URLSearchParams(parameter).has("channel") && decoded(parameter) === undefined);
-  return isMalformed ? undefined : searchParams.getAll("channel");
+  return isMalformed ? undefined : [...new Set(searchParams.getAll("channel"))];
 }
