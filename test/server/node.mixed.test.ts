@@ -1,6 +1,7 @@
 /** Tests the program `examples/node.ts` on each runtime. */
 import { createServer, type Server } from "node:http";
 import net from "node:net";
+import { PassThrough } from "node:stream";
 import { afterEach, describe, expect, test } from "bun:test";
 import { attach, type HttpServer } from "../../src/server/attach.ts";
 import { type Child, runChild, startChild } from "../support/child.ts";
@@ -218,6 +219,23 @@ test("attach() closes an unwanted upgrade on a server without shouldUpgradeCallb
   client.destroy();
   server.close();
   expect(urls).toEqual([]);
+});
+
+test("a handshake is refused if its stream is not the socket, as on Node 26 for a handshake with a body", async () => {
+  const server = createServer();
+  const attachment = attach(new FakeCluster(), server);
+  const wrapper = new PassThrough();
+  const { emit } = server;
+  server.emit = (event: string, ...args: unknown[]) =>
+    Reflect.apply(emit, server, event === "upgrade" ? [event, args[0], wrapper, args[2]] : [event, ...args]);
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const client = await RawClient.connect((server.address() as net.AddressInfo).port, "/ws");
+  await until("the node has refused the client", () => client.ended).finally(async () => {
+    client.destroy();
+    await attachment.close();
+    server.close();
+  });
+  expect(wrapper.readableLength).toBe(0);
 });
 
 test("a listener on Node keeps running when it cannot accept some connections", async () => {

@@ -168,7 +168,9 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     },
     upgrade(incoming, stream, head) {
       stream.on("error", destroyThis);
-      const tcp = stream as TcpSocket;
+      const tcp = incoming.socket;
+      // If the request announces a body, Node 26 passes a wrapper of the socket. A real handshake has no body.
+      if (stream !== tcp) return void tcp.destroy();
       ensureTlsBackpressure(tcp);
       const path = pathOf(incoming.url ?? "");
       const refusal = settings.refuse?.(path, incoming.headers["sec-websocket-protocol"]);
