@@ -169,16 +169,18 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
     Reflect.apply(event === "upgrade" ? taker.upgrade : taker.request, taker, args);
     return true;
   };
-  const hasOtherListener = (): boolean => server.listeners("upgrade").length > 1;
+  // Compares instead of counting, because libraries such as SockJS replace all listeners with their own.
+  const hasOtherListener = (): boolean => server.listeners("upgrade").some((each) => each !== closeUnwanted);
+  // Without `shouldUpgradeCallback`, the server also emits upgrades that nobody wants. They would stay open forever.
+  const closeUnwanted = (_incoming: unknown, stream: unknown): void => {
+    if (shouldUpgradeCallback === undefined && !hasOtherListener()) (stream as Duplex).destroy();
+  };
   // The server emits `upgrade` events only if it has a listener for them.
-  server.on("upgrade", (_incoming, stream) => {
-    if (!hasOtherListener()) (stream as Duplex).destroy();
-  });
+  server.on("upgrade", closeUnwanted);
   if (shouldUpgradeCallback === undefined) return;
-  // Java's HTTP client, for example, asks for an upgrade to h2c in ordinary requests. They must stay ordinary
-  // requests, unless they are for an application that has its own `upgrade` listener.
   server.shouldUpgradeCallback = (incoming) => {
     if (takerOfUpgrade(incoming) !== undefined) return true;
+    // Java's HTTP client, for example, asks for h2c in API requests. The application's listener would drop them.
     if (!wantsWebSocket(incoming) && takerOfRequest(incoming) !== undefined) return false;
     return hasOtherListener() && Reflect.apply(shouldUpgradeCallback, server, [incoming]);
   };

@@ -193,6 +193,21 @@ describe("a server of node:http", () => {
     expect(statuses).toEqual(["Bun" in globalThis ? 503 : 101, 101, 101]);
   });
 
+  test("a library that replaces the server's upgrade listeners, as SockJS does, still gets its upgrades", async () => {
+    const server = createServer((_request, response) => response.end());
+    const attachment = attach(cluster, server, options);
+    ends.push(() => server.close(), () => attachment.close());
+    server.removeAllListeners("upgrade");
+    server.on("upgrade", (_request, stream) => stream.end("HTTP/1.1 418 Mine\r\n\r\n"));
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    const { port } = server.address() as AddressInfo;
+    const client = await RawClient.connect(port, "/other");
+    ends.push(() => client.destroy());
+    await until("the server has answered", () => client.head !== "");
+    expect(client.status).toBe(418);
+    await expectEcho({ port }, "/ws");
+  });
+
   test("attach() handles upgrades on the cluster's paths and leaves all other upgrades to the application", async () => {
     const server = createServer(async (request, response) => {
       let body = "";
