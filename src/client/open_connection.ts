@@ -88,7 +88,8 @@ class Attempt {
   #onError = ({ message }: SocketEvent): void => {
     if (typeof message === "string") this.#problem ||= message;
     if (this.#socket !== undefined || this.#settled) return;
-    // After a failed handshake, Node 22 reports no `close`. Other runtimes report it at once, with more details.
+    // Node 22 before 22.24 reports no `close` after a failed handshake. Other runtimes do, with more details, so the
+    // timer lets their `close` come first.
     this.#timer?.cancel();
     this.#timer = this.#settings.clock.timer(0, () => this.#closedEarly(0, ""));
   };

@@ -86,9 +86,10 @@ export function hosting(
     const host = requestContext(c) === undefined ? hostOf(c, settings.clock) : undefined;
     if (host === undefined) return await next();
     const request = c.req.raw;
-    const hostHeader = request.headers.get("host") ?? "";
-    // Deno joins this header and the path. A header such as `x/api?` would choose a route that a proxy denies.
-    if (hasLongHost(hostHeader) || /[/?#\\]/.test(hostHeader)) return void (c.res = invalidUrl());
+    const hostHeader = request.headers.get("host") ?? "localhost";
+    // The runtime joins this header and the path. An empty header, or one like `x/api?`, would change the path, and
+    // so reach a route that a proxy denies.
+    if (hasLongHost(hostHeader) || /^$|[/?#\\]/.test(hostHeader)) return void (c.res = invalidUrl());
     // The base is for requests without a Host header, whose URL is only a path on Bun.
     if (!URL.canParse(request.url, "http://localhost")) return void (c.res = invalidUrl());
     const { limiter, sockets } = await (opening ??= open(host));

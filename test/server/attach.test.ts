@@ -295,6 +295,15 @@ test.each(["x/healthz?", "x\\healthz?", "x/healthz#"])(
   },
 );
 
+test("an empty Host header does not turn the first segment of the path into the host", async () => {
+  const server = await serveApp(flotillaRoutes(cluster, options), cluster, options, { attach, bunSockets });
+  ends.push(() => server.close());
+  const client = await RawClient.connect(server.port, "/ws/healthz", { host: " ", upgrade: "" });
+  ends.push(() => client.destroy());
+  await until("the server has answered", () => client.head !== "");
+  expect([400, 404]).toContain(client.status);
+});
+
 test("clients that the runtime's own server could not upgrade do not count as connected", async () => {
   cluster.clock = fasterClock(10);
   let calls = 0;
