@@ -302,7 +302,8 @@ export class ServerConnection implements StreamFeedback {
   async #renew(): Promise<void> {
     try {
       const renewal = encodeRenewal(await this.#settings.query?.() ?? {});
-      // The node would answer a longer one with a final close. Without it, the client reconnects at the expiry.
+      // A longer renewal would make the node close the client for good. If the client skips the renewal, it
+      // reconnects when its credentials expire.
       if (renewal.byteLength <= RENEWAL_BYTES_MAX) this.#socket.send(renewal);
     } catch {
       // The application's `query` function has failed. The error can be ignored here, because the node will

@@ -169,9 +169,10 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
     Reflect.apply(event === "upgrade" ? taker.upgrade : taker.request, taker, args);
     return true;
   };
-  // Compares instead of counting, because libraries such as SockJS replace all listeners with their own.
+  // Counting the listeners would not work, because libraries such as SockJS replace them all with a single one.
   const hasOtherListener = (): boolean => server.listeners("upgrade").some((each) => each !== closeUnwanted);
-  // Without `shouldUpgradeCallback`, the server also emits upgrades that nobody wants. They would stay open forever.
+  // A server without `shouldUpgradeCallback` also emits upgrades that no listener handles. Their sockets would stay
+  // open forever.
   const closeUnwanted = (_incoming: unknown, stream: unknown): void => {
     if (shouldUpgradeCallback === undefined && !hasOtherListener()) (stream as Duplex).destroy();
   };
@@ -180,7 +181,8 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   if (shouldUpgradeCallback === undefined) return;
   server.shouldUpgradeCallback = (incoming) => {
     if (takerOfUpgrade(incoming) !== undefined) return true;
-    // Java's HTTP client, for example, asks for h2c in API requests. The application's listener would drop them.
+    // Java's HTTP client adds `Upgrade: h2c` to API requests. The application's `upgrade` listener would drop
+    // those requests.
     if (!wantsWebSocket(incoming) && takerOfRequest(incoming) !== undefined) return false;
     return hasOtherListener() && Reflect.apply(shouldUpgradeCallback, server, [incoming]);
   };

@@ -209,7 +209,7 @@ function admit(
   }
   const endpoint = new URL(url).pathname;
   const { connectionId, ownId, identity } = admission;
-  // A URL with channels must always be repeated, so it is not parsed again.
+  // A redirect must keep the `channel` parameters, so a URL that has some needs no further check.
   const requestUrl = isSdk ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
   const { userId = null, tags = NO_TAGS, channels } = identity;
   const { recentCloses } = cluster.serving.channels;
@@ -528,7 +528,7 @@ function urlToRepeat(url: string, ownId: boolean): string | undefined {
  */
 function channelsIn(url: string): string[] | undefined {
   const { search, searchParams } = new URL(url);
-  // Checks the single parameters only if the whole query is malformed. That is slow for thousands of them.
+  // Checking each parameter is slow, so it is skipped if the whole query can be decoded.
   const isMalformed = decoded(search) === undefined && search.slice(1).split("&")
     .some((parameter) => new URLSearchParams(parameter).has("channel") && decoded(parameter) === undefined);
   return isMalformed ? undefined : [...new Set(searchParams.getAll("channel"))];

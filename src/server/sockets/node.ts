@@ -257,7 +257,7 @@ function closeAfter(outgoing: ServerResponse, tcp: TcpSocket): void {
   else outgoing.once("finish", () => tcp.destroy());
 }
 
-/** Returns the answer to a request that would be slow to convert to a `Request`, or undefined for other requests. */
+/** Returns a refusal if the request has too many headers or too long a host. Both are slow to parse. */
 function problemOfHead(
   { rawHeaders, url }: IncomingMessage,
 ): { status: number; body: object } | undefined {
