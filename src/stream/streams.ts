@@ -162,10 +162,14 @@ export class ClusterStreams implements LinkService {
     const lock = readable.getReader();
     await call.open();
     lock.releaseLock();
-    const piped = call.cancelled === undefined
-      ? readable.pipeThrough(call.chunker).pipeTo(new WritableStream(call))
-      : readable.cancel(call.cancelled.error);
-    piped.catch(() => {});
+    // The pipe must not cancel the source itself. On Node 22, it may fail with an internal TypeError instead of
+    // the call's error (nodejs/node#62036).
+    const cancelSource = (thrown?: unknown): void =>
+      void readable.cancel(call.cancelled?.error ?? thrown).catch(() => {});
+    if (call.cancelled === undefined) {
+      readable.pipeTo(call.chunker.writable, { preventCancel: true }).catch(cancelSource);
+      call.chunker.readable.pipeTo(new WritableStream(call)).catch(() => {});
+    } else cancelSource();
     const results = await call.results;
     await this.#callingNode.pauses.afterSend();
     return results;
