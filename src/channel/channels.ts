@@ -74,6 +74,8 @@ const WATCH_COST_MIN = 10;
  * peers at once, and each frame makes a client reload the state of all its channels.
  */
 const MISSED_PAUSE_MS = 1_000;
+/** How often `add()` and `remove()` try to reach a client that keeps reconnecting. */
+const ATTEMPTS_MAX = 5;
 
 export interface ChannelsContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -517,10 +519,10 @@ export class Channels {
     checkId(`${request} a member`, connectionId);
     const { directory } = this.#context;
     let denied: number | undefined;
-    for (;;) {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const route = directory.lookup(connectionId) ?? await this.#search(connectionId);
-      // Never retries a route whose owner has answered `not-found`, because that could loop forever. `denied`
-      // is that route's stamp. If the client has reconnected, its route has a new stamp and is tried.
+      // Does not retry a route whose owner has answered `not-found`. `denied` is that route's stamp. If the
+      // client has reconnected, its route has a new stamp and is tried.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);
@@ -531,6 +533,8 @@ export class Channels {
         denied = route.stamp;
       }
     }
+    const why = `it has reconnected during each of ${ATTEMPTS_MAX} attempts; try again later`;
+    throw new FlotillaError("timeout", `cannot ${request} connection ${shown(connectionId)}: ${why}`);
   }
 
   /**

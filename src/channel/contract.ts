@@ -121,7 +121,7 @@ export interface Channel {
    *
    * A client that is reconnecting or moving to another node may subscribe again on its new socket, even if
    * this call resolves with true. To end the new subscription, call `remove` again after this node has
-   * learned of the new socket.
+   * learned of the new socket. If the client reconnects during five attempts in a row, the call rejects with `timeout`.
    *
    * To keep a client out, do two things before you call `remove`: make `authorize` refuse the subscription,
    * and omit the channel from the `channels` of the client's identity. Also await any pending `add()` of this

@@ -2273,6 +2273,23 @@ describe("a client that moves to another node with the same connectionId", () =>
     expect(events).toEqual([]);
   });
 
+  test("add() and remove() reject with `timeout` if a client reconnects during every attempt", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    sim.hub.setFaults({ latencyMs: 20 });
+    const room = b.cluster.channel("room:1");
+    const codes: string[] = [];
+    for (let ms = 0; ms < 2_000; ms += 10) {
+      a.connect("eve");
+      await sim.clock.advance(10);
+      if (ms !== 100) continue;
+      for (const call of [room.add("eve"), room.remove("eve")]) {
+        void codeOf(call).then((code) => codes.push(code));
+      }
+    }
+    expect(codes).toEqual(["timeout", "timeout"]);
+  });
+
   test("add() takes effect on a client's new node if the client is moving between nodes", async () => {
     await using it = await moving();
     const { sim, c } = it;
