@@ -123,6 +123,8 @@ export const CANCEL_REASON_BYTES_MAX = 1_024;
 export const RENEWAL_BYTES_MAX = 16_384;
 /** The maximum size of a client's `reply` that contains an error, in bytes. */
 const ERROR_REPLY_BYTES_MAX = 4_096;
+/** The maximum number of commas and colons between the values of a client's JSON. The SDK sends three. */
+const JSON_SEPARATORS_MAX = 16;
 /** If a message to a client exceeds this many bytes, a `long` frame announces it first. */
 export const LONG_BYTES = 262_144;
 /** Like `LONG_BYTES`, for messages from a client. A leaving node waits only five seconds for shorter ones. */
@@ -625,9 +627,25 @@ export function decodeRenewal(frame: Bytes): Record<string, string> {
  * Such a reply may be longer than the original.
  */
 export function checkErrorLength(frame: Bytes): void {
-  if (isErrorReply(frame) && frame.byteLength > ERROR_REPLY_BYTES_MAX) {
-    throw malformed("its error is too long");
+  if (!isErrorReply(frame)) return;
+  if (frame.byteLength > ERROR_REPLY_BYTES_MAX) throw malformed("its error is too long");
+  checkFewValues(textIn(frame, REPLY_HEADER_BYTES));
+}
+
+/**
+ * Throws `malformed` if a client's JSON has more than a few values. Bun's `JSON.parse()` keeps keys and short
+ * strings in one table for the whole process, and a client can choose strings that collide there.
+ */
+export function checkFewValues(json: string): void {
+  let separators = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length; at++) {
+    const character = json[at];
+    if (character === "\\") at++;
+    else if (character === '"') isInString = !isInString;
+    else if (!isInString && (character === "," || character === ":")) separators++;
   }
+  if (separators > JSON_SEPARATORS_MAX) throw malformed(`${shown(json)} has too many keys and values`);
 }
 
 export function isErrorReply(frame: Bytes): boolean {

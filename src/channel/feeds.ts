@@ -5,6 +5,7 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import { NameMap } from "../lib/name_map.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { ChannelPresence } from "./audiences.ts";
 
@@ -83,7 +84,7 @@ export class Feeds {
   readonly #jobs: PacedJobs;
   readonly #memory: Memory;
   /** By channel. */
-  readonly #feeds = new Map<string, Feed>();
+  readonly #feeds = new NameMap<Feed>();
   readonly #clients = new WeakMap<Outbox, Client>();
   /** The clients with paused watchers whose outbox may have room again. */
   readonly #resuming = new Set<Client>();
@@ -274,7 +275,7 @@ export class Feeds {
 
   /** Drops the events of the clients that are furthest behind, until the rest fits into `#nodeLagBytesMax`. */
   #limitNodeLag(): void {
-    const feeds = [...this.#feeds.values()];
+    const feeds = this.#feeds.values();
     const fits = (): boolean =>
       feeds.reduce((sum, feed) => sum + backlogOf(feed), 0) <= this.#nodeLagBytesMax;
     if (fits()) return;

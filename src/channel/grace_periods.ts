@@ -1,6 +1,7 @@
 import { personOf } from "../client_protocol.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { NameMap } from "../lib/name_map.ts";
 import type { StoredMember } from "./stored_member.ts";
 
 interface GracePeriod {
@@ -20,7 +21,7 @@ export class GracePeriods {
   readonly #clock: Clock;
   readonly #deadlines: Deadlines<GracePeriod>;
   /** The running grace periods. The outer key is the channel's name, and the inner key is `personOf(member)`. */
-  readonly #running = new Map<string, Map<string, Deadline<GracePeriod>>>();
+  readonly #running = new NameMap<Map<string, Deadline<GracePeriod>>>();
   #weight = 0;
   #stopped = false;
 

@@ -1,6 +1,7 @@
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { NameMap } from "../lib/name_map.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
@@ -47,9 +48,9 @@ export class MemberLists {
   readonly #queries: MemberQueries;
   readonly #feeds: Feeds;
   /** For each channel, the query in flight for its member list, and the next query if one is queued. */
-  readonly #listings = new Map<string, { readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
+  readonly #listings = new NameMap<{ readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
   /** For each channel, the wait that clients share before their query: see `#listingInTurn()`. */
-  readonly #turns = new Map<string, Promise<void>>();
+  readonly #turns = new NameMap<Promise<void>>();
   #waitingMembers = 0;
 
   constructor(

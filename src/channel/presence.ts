@@ -2,8 +2,9 @@ import { personOf } from "../client_protocol.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deadlines } from "../lib/deadlines.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import { NONE } from "../lib/id_index.ts";
+import { NameMap } from "../lib/name_map.ts";
 import type { Claims } from "../replica/claims.ts";
-import { NONE } from "../replica/id_index.ts";
 import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
@@ -42,9 +43,9 @@ export class Presence {
   /** The time at which each failed node went silent, in `Clock.now()` milliseconds. */
   readonly #lostAt = new WeakMap<Owner, number>();
   /** The members' keys in the `claims` table, by channel. */
-  readonly #members = new Map<string, Ids>();
+  readonly #members = new NameMap<Ids>();
   /** The channels that this process watches for `join` and `leave` events. */
-  readonly #watches = new Map<string, Watch>();
+  readonly #watches = new NameMap<Watch>();
   /**
    * Ends a watch in a later turn if it still has no listener. Starting a watch reads all members, so clients
    * could otherwise block the node by subscribing and unsubscribing many times in one turn.

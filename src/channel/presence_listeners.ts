@@ -1,5 +1,6 @@
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
+import { NameMap } from "../lib/name_map.ts";
 import type { ChannelPresence } from "./audiences.ts";
 import { copyOf, type Member } from "./contract.ts";
 
@@ -20,7 +21,7 @@ interface Group {
 export class PresenceListeners {
   readonly #logger: Logger;
   /** By channel. */
-  readonly #groups = new Map<string, Group>();
+  readonly #groups = new NameMap<Group>();
 
   constructor(logger: Logger) {
     this.#logger = logger;

@@ -1,6 +1,7 @@
 import type { Outbox } from "../connection/outbox.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { NameMap } from "../lib/name_map.ts";
 import type { Claims } from "../replica/claims.ts";
 
 /**
@@ -47,10 +48,10 @@ interface Audience {
 export class Subscriptions {
   readonly #claims: Claims;
   readonly #clock: Clock;
-  readonly #audiences = new Map<string, Audience>();
+  readonly #audiences = new NameMap<Audience>();
   /** The audiences (channels and users) to which each connection belongs. */
   readonly #ofConnection = new Map<Outbox, Set<string>>();
-  readonly #empty = new Map<string, Deadline<string>>();
+  readonly #empty = new NameMap<Deadline<string>>();
   readonly #lingering: Deadlines<string>;
   #stopped = false;
 

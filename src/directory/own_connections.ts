@@ -1,8 +1,8 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
+import { NONE } from "../lib/id_index.ts";
 import type { Claims } from "../replica/claims.ts";
-import { NONE } from "../replica/id_index.ts";
 import { checkDetails } from "./details.ts";
 import { checkConnectionId } from "./ids.ts";
 

@@ -1,11 +1,11 @@
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
+import { NONE } from "../lib/id_index.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
 import type { Claims } from "../replica/claims.ts";
-import { NONE } from "../replica/id_index.ts";
 import type { Replication } from "../replica/replication.ts";
 import { type Description, DIRECTORY_PORT, type DirectoryStats, type Route } from "./contract.ts";
 import { type DirectoryOptions, QUESTIONS_MAX } from "./options.ts";

@@ -1,8 +1,8 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import { reasonOf } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import { NONE } from "../lib/id_index.ts";
 import type { Logger } from "../lib/logger.ts";
-import { NONE } from "./id_index.ts";
 import { ChangeLog } from "./log.ts";
 import { SWEEP_SLOTS_PER_TURN, VERIFY_SLOTS_PER_CALL } from "./options.ts";
 import { HybridClock, STAMP_MAX } from "./stamp.ts";

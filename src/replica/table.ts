@@ -14,10 +14,10 @@
  * repeat. Dropping a generation takes constant time. Its claims are ignored from then on, and `sweep()` frees
  * their memory later.
  */
+import { IdIndex, NONE } from "../lib/id_index.ts";
 import { countClaim, emptyDigest, equalDigests } from "./digest.ts";
 import type { Digest } from "./digest.ts";
 import type { Claim } from "./wire.ts";
-import { IdIndex, NONE } from "./id_index.ts";
 
 /**
  * Represents a node that makes claims: this node, or a peer during one session. Compare owners with `===`,

@@ -1,6 +1,6 @@
 import { checkChannelName } from "../channel/contract.ts";
 import { weightOf } from "../channel/request_load.ts";
-import { decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
+import { checkFewValues, decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { CLOSE } from "../lib/close_codes.ts";
@@ -162,7 +162,9 @@ export class ClientChannels {
   async answer({ topic, data }: RequestFrame): Promise<string> {
     switch (topic) {
       case TOPIC.subscribe: {
-        const { channel, presence } = JSON.parse(textOf(data)) as { channel: string; presence?: boolean };
+        const json = textOf(data);
+        checkFewValues(json);
+        const { channel, presence } = JSON.parse(json) as { channel: string; presence?: boolean };
         checkChannelName(channel);
         // `await` or a closure would keep the payload in memory while a peer is silent.
         return this.#subscribeCounted(channel, presence === true, data.length).then(emptyReply);

@@ -3,6 +3,7 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import { NameMap } from "../lib/name_map.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;
@@ -32,11 +33,8 @@ interface Remembered {
  */
 export class Replies {
   readonly #clock: Pick<Clock, "now">;
-  readonly #replies = new Map<string, Remembered>();
-  /**
-   * The values of `#replies`, oldest first. The Map has the same order, but finding its first entry is slow
-   * after many deletions.
-   */
+  readonly #replies = new NameMap<Remembered>();
+  /** The values of `#replies`, oldest first. */
   readonly #byAge = new Deque<Remembered>();
   #bytes = 0;
   /** If a request arrived after this time, its reply is still in `#replies`. */

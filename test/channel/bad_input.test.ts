@@ -213,6 +213,62 @@ describe("a client", () => {
     expect(await subscribe(longestValid)).toBe("unauthorized");
   });
 
+  test("a node refuses a subscribe request with many JSON values, but not a name that looks like them", async () => {
+    const sim = new SimCluster(3);
+    const channels = clientOf(await sim.node("a"), "alice", () => false);
+    const subscribe = (value: object) =>
+      sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify(value)))));
+    const letters = [..."abcdefghijklmnopqrstuvwxyz"];
+    expect(await subscribe({ channel: "news", ...letters })).toBe("malformed");
+    expect(await subscribe({ channel: "news\\", letters })).toBe("malformed");
+    expect(await subscribe({ channel: JSON.stringify(letters), presence: false })).toBe("unauthorized");
+    await sim.stop();
+  });
+
+  test("no large Map or Set has keys that clients choose, because these keys could collide on Bun", async () => {
+    const sim = new SimCluster(3);
+    const options = { channels: { "*": { presence: true } } };
+    const [a, b] = [await sim.node("a", options), await sim.node("b", options)];
+    await sim.whole();
+    const sender = new Uint8Array(12).fill(0xee);
+    let largest = 0;
+    function measure<Rest extends unknown[], Result>(insert: (key: unknown, ...rest: Rest) => Result) {
+      return function (this: { size: number }, key: unknown, ...rest: Rest): Result {
+        if (typeof key === "string" && /chosen|e{24}/.test(key)) largest = Math.max(largest, this.size);
+        return insert.call(this, key, ...rest);
+      };
+    }
+    const [{ set }, { add }] = [Map.prototype, Set.prototype];
+    try {
+      Map.prototype.set = measure(set);
+      Set.prototype.add = measure(add);
+      let number = 0;
+      const clients = Array.from({ length: 50 }, (_, index) => {
+        const client = openClient(a.cluster, `c${index}`, {
+          isSdk: true,
+          handlers: { authorize: () => true },
+        });
+        for (let count = 0; count < 10; count++) {
+          const channel = `chosen ${++number}`;
+          const subscribe = request(TOPIC.subscribe, JSON.stringify({ channel, presence: true }));
+          client.message(encodeRequest({ ...subscribe, sender, number }));
+          b.cluster.channel(channel).on("join", () => {});
+        }
+        return client;
+      });
+      await sim.clock.advance(1_000);
+      expect(await sim.settle(b.cluster.channel("chosen 500").members())).toHaveLength(1);
+      for (const client of clients) client.close(1006, "");
+      await sim.clock.advance(10_000);
+    } finally {
+      Map.prototype.set = set;
+      Set.prototype.add = add;
+    }
+    await sim.stop();
+    // The tables of a single client may have such keys: two for each of its ten channels.
+    expect(largest).toBeLessThan(100);
+  });
+
   test("a client that joins and leaves a channel 5,000 times causes few messages between the nodes", async () => {
     const sim = new SimCluster(3);
     const [a, b] = [await sim.node("a"), await sim.node("b")];

@@ -1,0 +1,54 @@
+import { IdIndex, NONE } from "./id_index.ts";
+import { systemRandom } from "./random.ts";
+
+/**
+ * A map for keys that clients choose, such as the names of channels. Its hash has a secret seed. The string hash of
+ * Bun's `Map` has none, so clients could block a node with thousands of keys that collide.
+ */
+export class NameMap<Value> {
+  readonly #names: string[] = [];
+  readonly #values: Value[] = [];
+  readonly #index = new IdIndex(this.#names, new DataView(systemRandom.bytes(4).buffer).getInt32(0));
+
+  has(name: string): boolean {
+    return this.#index.find(name) !== NONE;
+  }
+
+  get(name: string): Value | undefined {
+    const slot = this.#index.find(name);
+    return slot === NONE ? undefined : this.#values[slot];
+  }
+
+  set(name: string, value: Value): void {
+    const slot = this.#index.find(name);
+    this.#store(slot === NONE ? this.#names.length : slot, name, value);
+  }
+
+  delete(name: string): boolean {
+    const slot = this.#index.find(name);
+    if (slot === NONE) return false;
+    this.#index.delete(name);
+    // The last entry fills the gap.
+    const last = this.#names.length - 1;
+    if (slot !== last) this.#store(slot, this.#names[last] as string, this.#values[last] as Value);
+    this.#names.pop();
+    this.#values.pop();
+    return true;
+  }
+
+  clear(): void {
+    for (const name of this.#names) this.#index.delete(name);
+    this.#names.length = this.#values.length = 0;
+  }
+
+  /** Returns a copy of the values, in no particular order. */
+  values(): Value[] {
+    return [...this.#values];
+  }
+
+  #store(slot: number, name: string, value: Value): void {
+    this.#names[slot] = name;
+    this.#values[slot] = value;
+    this.#index.set(name, slot);
+  }
+}
