@@ -1,11 +1,19 @@
 import type { Clock } from "./clock.ts";
 import { Deque } from "./deque.ts";
+import { NameMap } from "./name_map.ts";
 
 /**
  * Work that is split into steps, usually a generator. Each step yields its cost, and must not throw. The last step
  * may return its cost instead, so that the job does not stay in memory until it is first in the queue again.
  */
 export type Job = Iterator<number, number | void>;
+
+/** The waiting calls of each group. Each call returns its cost. */
+interface Groups {
+  get(group: unknown): Deque<() => number> | undefined;
+  set(group: unknown, calls: Deque<() => number>): void;
+  delete(group: unknown): void;
+}
 
 /**
  * Spreads long jobs over several turns of the event loop. Each turn runs steps until their costs add up to
@@ -15,8 +23,9 @@ export class PacedJobs {
   readonly #clock: Pick<Clock, "timer">;
   readonly #turnBudget: number;
   readonly #jobs = new Deque<Job>();
-  /** The waiting calls of each group. Each call returns its cost. */
-  readonly #groups = new Map<unknown, Deque<() => number>>();
+  readonly #groups: Groups = new Map();
+  /** The groups that are strings, such as the names of channels. Created on first use. */
+  #namedGroups: Groups | undefined;
   /** The cost of the steps in the current turn. */
   #spent = 0;
   /** How much `extend()` has added to the budget of the next turn. */
@@ -69,14 +78,16 @@ export class PacedJobs {
   }
 
   #enqueue(group: unknown, call: () => number): void {
-    const calls = this.#groups.get(group) ?? new Deque();
+    const groups: Groups = typeof group === "string" ? this.#namedGroups ??= new NameMap() : this.#groups;
+    const waiting = groups.get(group);
+    const calls = waiting ?? new Deque();
     calls.pushBack(call);
-    if (this.#groups.has(group)) return;
-    this.#groups.set(group, calls);
+    if (waiting !== undefined) return;
+    groups.set(group, calls);
     const next = (): IteratorResult<number, number> => {
       const value = calls.popFront()?.() ?? 0;
       const done = calls.size === 0;
-      if (done) this.#groups.delete(group);
+      if (done) groups.delete(group);
       return { done, value };
     };
     this.run({ next });

@@ -221,7 +221,8 @@ export class ClaimTable {
   ids(prefix: string, after: string, limit: number): string[] {
     let found: string[] = [];
     const cut = (): void => {
-      found = [...new Set(found)].sort().slice(0, limit);
+      // A `Set` could be slow, because clients choose the ids: see `NameMap`.
+      found = found.sort().filter((id, index, sorted) => id !== sorted[index - 1]).slice(0, limit);
     };
     // Once `found` has been cut to `limit` ids, this is the highest of them. Higher ids can be skipped.
     let last: string | undefined;

@@ -17,6 +17,7 @@ import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
@@ -258,6 +259,10 @@ describe("a client", () => {
       });
       await sim.clock.advance(1_000);
       expect(await sim.settle(b.cluster.channel("chosen 500").members())).toHaveLength(1);
+      expect(await sim.settle(b.cluster.serving.channels.list({ limit: 1 }))).toHaveLength(1);
+      // Requests for member lists wait in a `PacedJobs`, grouped by channel.
+      const jobs = new PacedJobs(sim.clock, 1);
+      for (let index = 0; index < 500; index++) void jobs.spend(1, `chosen ${index}`);
       for (const client of clients) client.close(1006, "");
       await sim.clock.advance(10_000);
     } finally {
