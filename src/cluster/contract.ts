@@ -334,6 +334,10 @@ export interface Cluster {
    * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
+   * Requests that arrive together are handled in one turn of the event loop, and each reply is copied. If that takes
+   * longer than `peerTimeoutMs`, the other nodes declare this node down. So if the handler computes for
+   * milliseconds or returns long replies, callers must limit how many requests they have in flight.
+   *
    * @example
    * ```ts
    * cluster.onNodeRequest("uptime", () => String(process.uptime()));
