@@ -35,7 +35,7 @@
  *   cancel    17 | stream u32 | reason                   client → node: the client does not want the rest
  *   finished  18 | stream u32                            client → node: the stream arrived whole
  *   ping      19                                         client → node: sent when the node is silent
- *   renewal   20 | JSON { name: value }                  client → node: new credentials, as parameters for the
+ *   renewal   20 | query string                          client → node: new credentials, as parameters for the
  *                                                        URL with which the client has connected
  *   request   32 | number u32 | ageMs u32 | sender (12 bytes) | topic u8 | format u8 | payload
  *                                                        both ways: wants a reply. If the connection is lost
@@ -43,13 +43,18 @@
  *                                                        request on its next connection to the same node
  *   reply     33 | number u32 | format u8 | payload      both ways
  *
- * The format is 0 for bytes, 1 for text, and 2 for an error: JSON { code, message }. The topics are in `TOPIC`.
+ * The format is 0 for bytes, 1 for text, and 2 for an error: its code, a space, and its message. The topics are in
+ * `TOPIC`.
+ *
  * A request has the same `number` and `sender` when it is repeated, so that the node can recognize it. `ageMs`
  * is how long ago it was first sent; 0 if it is not repeated. Nodes never repeat their requests, and their
  * `sender` is 0.
  *
  * The node gives each stream a number that is unique on the connection. It never sends more of a
  * stream than the client's credit and the stream's window allow.
+ *
+ * Clients send no JSON. `JSON.parse()` keeps keys and short strings in one hash table for the whole process. On
+ * Bun, Deno 2.9 and Node 22.21, a client could block a node with strings that collide in that table.
  */
 import {
   type Bytes,
@@ -102,7 +107,7 @@ export const TOPIC = {
   message: 0,
   /** A request that the application answers. */
   application: 1,
-  /** Subscribes to a channel. The payload is JSON: `{ channel, presence }`. */
+  /** Subscribes to a channel: see `encodeSubscribe`. */
   subscribe: 2,
   /** Ends the subscription to a channel. The payload is the channel name. */
   unsubscribe: 3,
@@ -123,8 +128,6 @@ export const CANCEL_REASON_BYTES_MAX = 1_024;
 export const RENEWAL_BYTES_MAX = 16_384;
 /** The maximum size of a client's `reply` that contains an error, in bytes. */
 const ERROR_REPLY_BYTES_MAX = 4_096;
-/** The maximum number of commas and colons between the values of a client's JSON. The SDK sends three. */
-const JSON_SEPARATORS_MAX = 16;
 /** If a message to a client exceeds this many bytes, a `long` frame announces it first. */
 export const LONG_BYTES = 262_144;
 /** Like `LONG_BYTES`, for messages from a client. A leaving node waits only five seconds for shorter ones. */
@@ -310,7 +313,7 @@ export function encodeRequest({ number, ageMs, sender, topic, data }: Request): 
 export function encodeReply(number: number, data: string | Uint8Array | FlotillaError): Bytes {
   if (!(data instanceof FlotillaError)) return withData(KIND.reply, REPLY_HEADER_BYTES, number, data);
   const { code, message } = data;
-  const frame = withData(KIND.reply, REPLY_HEADER_BYTES, number, JSON.stringify({ code, message }));
+  const frame = withData(KIND.reply, REPLY_HEADER_BYTES, number, `${code} ${message}`);
   frame[REPLY_HEADER_BYTES - 1] = FORMAT.error;
   return frame;
 }
@@ -482,6 +485,18 @@ export function decodePublication(frame: Bytes): Extract<ToClient, { kind: "publ
   };
 }
 
+/** Encodes the payload of a subscribe request: `presence` or nothing, a space, and the channel name. */
+export function encodeSubscribe(channel: string, presence = false): string {
+  return `${presence ? "presence" : ""} ${channel}`;
+}
+
+/** Decodes the payload of a subscribe request. @throws FlotillaError `malformed` */
+export function decodeSubscribe(text: string): { readonly channel: string; readonly presence: boolean } {
+  const [option, channel] = splitAtSpace(text);
+  if (option !== "" && option !== "presence") throw malformed(`its option ${shown(option)} is unknown`);
+  return { channel, presence: option !== "" };
+}
+
 /**
  * Encodes the payload of a publish request: format u8 | name length u8 | channel name | message. Throws
  * `invalid-option` if the name is longer than `CHANNEL_BYTES_MAX` bytes.
@@ -608,44 +623,26 @@ export function isLong(frame: Bytes): boolean {
 
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
   // JavaScript callers may pass numbers or null. They become text, as they do in the URL of a handshake.
-  return withText(headed(KIND.renewal), JSON.stringify(Object.fromEntries(new URLSearchParams(query))));
+  return withText(headed(KIND.renewal), new URLSearchParams(query).toString());
 }
 
 /** Returns the parameters in a `renewal` message. @throws FlotillaError `malformed` */
-export function decodeRenewal(frame: Bytes): Record<string, string> {
+export function decodeRenewal(frame: Bytes): URLSearchParams {
   if (frame.byteLength > RENEWAL_BYTES_MAX) throw malformed("its credentials are too long");
-  return Object.fromEntries(
-    Object.entries(jsonIn(frame, 1)).map(([name, value]) => [name, text(name, value)]),
-  );
+  return new URLSearchParams(textIn(frame, 1));
 }
 
 /**
- * Throws `malformed` if `frame` is a reply with an oversized error. Errors are JSON, and parsing megabytes of
- * nested arrays would block the node.
+ * Throws `malformed` if `frame` is a reply with an oversized error. The error's message may be logged, or sent
+ * to another node.
  *
  * `decodeFromClient` must not make this check, because it also decodes replies that a peer has encoded again.
  * Such a reply may be longer than the original.
  */
 export function checkErrorLength(frame: Bytes): void {
-  if (!isErrorReply(frame)) return;
-  if (frame.byteLength > ERROR_REPLY_BYTES_MAX) throw malformed("its error is too long");
-  checkFewValues(textIn(frame, REPLY_HEADER_BYTES));
-}
-
-/**
- * Throws `malformed` if a client's JSON has more than a few values. Bun's `JSON.parse()` keeps keys and short
- * strings in one table for the whole process, and a client can choose strings that collide there.
- */
-export function checkFewValues(json: string): void {
-  let separators = 0;
-  let isInString = false;
-  for (let at = 0; at < json.length; at++) {
-    const character = json[at];
-    if (character === "\\") at++;
-    else if (character === '"') isInString = !isInString;
-    else if (!isInString && (character === "," || character === ":")) separators++;
+  if (isErrorReply(frame) && frame.byteLength > ERROR_REPLY_BYTES_MAX) {
+    throw malformed("its error is too long");
   }
-  if (separators > JSON_SEPARATORS_MAX) throw malformed(`${shown(json)} has too many keys and values`);
 }
 
 export function isErrorReply(frame: Bytes): boolean {
@@ -715,8 +712,15 @@ function dataIn(frame: Bytes, at: number, formatAt = at - 1): string | Bytes {
 }
 
 function errorIn(frame: Bytes): FlotillaError {
-  const { code, message } = jsonIn(frame, REPLY_HEADER_BYTES);
-  return new FlotillaError(knownErrorCode(text("code", code)), text("message", message));
+  const [code, message] = splitAtSpace(textIn(frame, REPLY_HEADER_BYTES));
+  return new FlotillaError(knownErrorCode(code), message);
+}
+
+/** Returns the parts of `text` before and after its first space. */
+function splitAtSpace(text: string): [string, string] {
+  const at = text.indexOf(" ");
+  if (at < 0) throw malformed(`${shown(text)} has no space`);
+  return [text.slice(0, at), text.slice(at + 1)];
 }
 
 function atLeast(frame: Bytes, bytes: number): Bytes {

@@ -1,5 +1,6 @@
 import {
   encodePublish,
+  encodeSubscribe,
   type Member,
   type MessageInfo,
   personOf,
@@ -206,7 +207,7 @@ export class Channel implements ClientChannel {
     if (isNew) this.#pause?.cancel();
     this.#isSubscribing ||= isNew;
     this.#wantsPresence = this.#presenceListeners.size > 0;
-    const request = JSON.stringify({ channel: this.name, presence: this.#wantsPresence });
+    const request = encodeSubscribe(this.name, this.#wantsPresence);
     const number = ++this.#lastNumber;
     this.#inFlight++;
     try {

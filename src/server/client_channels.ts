@@ -1,6 +1,6 @@
 import { checkChannelName } from "../channel/contract.ts";
 import { weightOf } from "../channel/request_load.ts";
-import { checkFewValues, decodePublish, type RequestFrame, TOPIC } from "../client_protocol.ts";
+import { decodePublish, decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { CLOSE } from "../lib/close_codes.ts";
@@ -13,10 +13,7 @@ import { SAVED_RENEWALS_MAX } from "./expiry.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
 
-/**
- * The maximum length of a request that names a channel. The longest name fits even if JSON escapes every
- * character. Without this limit, clients could block the node with JSON that is slow to parse.
- */
+/** The maximum length of a request that names a channel. A longer one is refused before its name is examined. */
 const REQUEST_CHARACTERS_MAX = 4_096;
 /**
  * How many channels are checked immediately when a client connects with `?channel=` or renews its
@@ -162,12 +159,10 @@ export class ClientChannels {
   async answer({ topic, data }: RequestFrame): Promise<string> {
     switch (topic) {
       case TOPIC.subscribe: {
-        const json = textOf(data);
-        checkFewValues(json);
-        const { channel, presence } = JSON.parse(json) as { channel: string; presence?: boolean };
+        const { channel, presence } = decodeSubscribe(textOf(data));
         checkChannelName(channel);
-        // `await` or a closure would keep the payload in memory while a peer is silent.
-        return this.#subscribeCounted(channel, presence === true, data.length).then(emptyReply);
+        // `await` or a closure would take more memory while a peer is silent.
+        return this.#subscribeCounted(channel, presence).then(emptyReply);
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
@@ -210,15 +205,15 @@ export class ClientChannels {
   }
 
   /**
-   * Like `subscribe()`, but within the node's limits. `length` is the length of the request's payload. A full
-   * node refuses with the same code as an overloaded one: see `#counted()`.
+   * Like `subscribe()`, but within the node's limits. A full node refuses with the same code as an overloaded
+   * one: see `#counted()`.
    */
-  #subscribeCounted(channel: string, presence = false, length = 0): Promise<void> {
+  #subscribeCounted(channel: string, presence = false): Promise<void> {
     const isExtra = this.#isExtra(channel);
     if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuseAsFull(channel));
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
-      length,
+      channel.length,
       () => this.subscribe(channel, presence, isExtra),
       () => this.#unsubscribe(channel),
     );

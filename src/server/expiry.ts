@@ -140,12 +140,13 @@ export class Expiry implements SocketEvents {
    * Authenticates the client's new credentials and updates the expiry time. If the credentials are rejected,
    * nothing changes, and the client may try again at the next renewal request.
    */
-  async #renew(query: Readonly<Record<string, string>>): Promise<void> {
+  async #renew(query: URLSearchParams): Promise<void> {
     const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
     // Builds the query in one step. Calling `searchParams.set()` for each parameter takes quadratic time.
-    const kept = [...renewed.searchParams].filter(([name]) => !Object.hasOwn(query, name));
-    renewed.search = new URLSearchParams([...kept, ...Object.entries(query)]).toString();
+    const replaced = new Set(query.keys());
+    const kept = [...renewed.searchParams].filter(([name]) => !replaced.has(name));
+    renewed.search = new URLSearchParams([...kept, ...query]).toString();
     const number = ++this.#lastReceived;
     const removed = new Set<string>();
     this.#removals.push(removed);

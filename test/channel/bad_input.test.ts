@@ -6,9 +6,13 @@ import { infoOf } from "../../src/channel/contract.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberQueries } from "../../src/channel/member_queries.ts";
 import {
+  decodeRenewal,
   decodeToClient,
   encodePublish,
+  encodeRenewal,
+  encodeReply,
   encodeRequest,
+  encodeSubscribe,
   type Member,
   type RequestFrame,
   TOPIC,
@@ -17,6 +21,7 @@ import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { systemClock } from "../../src/lib/clock.ts";
+import { FlotillaError } from "../../src/lib/errors.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
@@ -177,7 +182,7 @@ describe("a client", () => {
     }
     const client = openClient(cluster, "ann", { isSdk: true, handlers: { authorize } });
     for (const [number, channel] of [..."xy".repeat(20)].entries()) {
-      client.message(encodeRequest({ ...request(TOPIC.subscribe, JSON.stringify({ channel })), number }));
+      client.message(encodeRequest({ ...request(TOPIC.subscribe, encodeSubscribe(channel)), number }));
     }
     await sim.clock.advance(1);
     await sim.stop();
@@ -185,44 +190,39 @@ describe("a client", () => {
   });
 
   test.each([
-    ["text that is not JSON", request(TOPIC.subscribe, "{")],
+    ["a subscription without a space", request(TOPIC.subscribe, "news")],
+    ["a name of 10,000 characters", request(TOPIC.subscribe, encodeSubscribe("x".repeat(10_000)))],
+    ["a subscription with an unknown option", request(TOPIC.subscribe, "history news")],
     ["bytes in place of a name", request(TOPIC.unsubscribe, new Uint8Array([1]))],
     ["a publication as text", request(TOPIC.publish, "x")],
     ["a publication that ends within the name", request(TOPIC.publish, new Uint8Array([1, 200, 65]))],
     ["a publication of an unknown format", request(TOPIC.publish, new Uint8Array([9, 1, 65, 66]))],
     ["a name that is not UTF-8", request(TOPIC.publish, new Uint8Array([1, 1, 0xff, 66]))],
-    ["a subscription without a name", request(TOPIC.subscribe, "{}")],
+    ["a subscription without a name", request(TOPIC.subscribe, "presence ")],
   ])("a client that sends %s in a request about channels gets an error", async (_, frame) => {
     const cluster = new FakeCluster();
     const sink = new FakeSink(cluster.clock);
     const channels = new ClientChannels(cluster.serving, undefined, "alice", sink, copyIdentity({}));
-    expect(["malformed", "other", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
+    expect(["malformed", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
-  test("a node refuses an oversized subscribe request without parsing its JSON", async () => {
-    const cluster = new FakeCluster();
-    const channels = new ClientChannels(
-      cluster.serving,
-      () => false,
-      "alice",
-      new FakeSink(cluster.clock),
-      copyIdentity({}),
-    );
-    const subscribe = (json: string) => codeOf(channels.answer(request(TOPIC.subscribe, json)));
-    expect(await subscribe("[".repeat(10_000))).toBe("invalid-option");
-    const longestValid = JSON.stringify({ channel: "\0".repeat(255), presence: false });
-    expect(await subscribe(longestValid)).toBe("unauthorized");
-  });
-
-  test("a node refuses a subscribe request with many JSON values, but not a name that looks like them", async () => {
+  test("a node does not pass the frames of a client to JSON.parse(), where strings could collide", async () => {
     const sim = new SimCluster(3);
-    const channels = clientOf(await sim.node("a"), "alice", () => false);
-    const subscribe = (value: object) =>
-      sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify(value)))));
-    const letters = [..."abcdefghijklmnopqrstuvwxyz"];
-    expect(await subscribe({ channel: "news", ...letters })).toBe("malformed");
-    expect(await subscribe({ channel: "news\\", letters })).toBe("malformed");
-    expect(await subscribe({ channel: JSON.stringify(letters), presence: false })).toBe("unauthorized");
+    const { cluster } = await sim.node("a");
+    const client = openClient(cluster, "eve", { isSdk: true, handlers: { authorize: () => true } });
+    const { parse } = JSON;
+    const parsed: string[] = [];
+    try {
+      JSON.parse = (text) => (parsed.push(text), parse(text));
+      client.message(encodeRequest(request(TOPIC.subscribe, encodeSubscribe("chosen"))));
+      client.message(encodeReply(1, new FlotillaError("handler-failed", "chosen")));
+      decodeRenewal(encodeRenewal({ token: "chosen" }));
+    } finally {
+      JSON.parse = parse;
+    }
+    expect(parsed).toEqual([]);
+    await sim.clock.advance(1);
+    expect(await sim.settle(cluster.channel("chosen").members())).toHaveLength(1);
     await sim.stop();
   });
 
@@ -251,7 +251,7 @@ describe("a client", () => {
         });
         for (let count = 0; count < 10; count++) {
           const channel = `chosen ${++number}`;
-          const subscribe = request(TOPIC.subscribe, JSON.stringify({ channel, presence: true }));
+          const subscribe = request(TOPIC.subscribe, encodeSubscribe(channel, true));
           client.message(encodeRequest({ ...subscribe, sender, number }));
           b.cluster.channel(channel).on("join", () => {});
         }
@@ -293,18 +293,6 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client cannot bypass connectionChannelsMax by sending an array as a channel name", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a", { connectionChannelsMax: 1 });
-    const channels = clientOf(node, "alice");
-    for (const channel of ["one", ["one"], "two"]) {
-      await sim.settle(codeOf(channels.answer(request(TOPIC.subscribe, JSON.stringify({ channel })))));
-    }
-    const remembered = ["one", "two"].filter((name) => channels.removedFrom(name, "application"));
-    expect(remembered).toEqual(["one"]);
-    await sim.stop();
-  });
-
   test("a node with nodeSubscriptionsMax subscriptions lets each client subscribe to only 16 channels", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { nodeSubscriptionsMax: 20 });
@@ -313,7 +301,7 @@ describe("a client", () => {
       node.cluster.registerConnection(id, { userId: id }, sink);
       const channels = new ClientChannels(node.cluster.serving, undefined, id, sink, copyIdentity({}));
       return (index: number): Promise<string> => {
-        const frame = request(TOPIC.subscribe, JSON.stringify({ channel: `${index}` }));
+        const frame = request(TOPIC.subscribe, encodeSubscribe(`${index}`));
         return sim.settle(codeOf(channels.answer(frame)));
       };
     };
@@ -338,7 +326,7 @@ describe("a client", () => {
     const identity = copyIdentity({ channels: Object.fromEntries(names.map((name) => [name, {}])) });
     const client = new ClientChannels(node.cluster.serving, undefined, "ann", node.connect("ann"), identity);
     const subscribe = (): Promise<string> =>
-      sim.settle(codeOf(client.answer(request(TOPIC.subscribe, JSON.stringify({ channel: "0" })))));
+      sim.settle(codeOf(client.answer(request(TOPIC.subscribe, encodeSubscribe("0")))));
     client.subscribeInitially(names, []);
     await sim.clock.advance(1);
     await client.answer(request(TOPIC.unsubscribe, "0"));
@@ -358,7 +346,7 @@ describe("a client", () => {
       const names = Array.from({ length: 100 }, (_, index) => `${index}`);
       // Asks twice, because a repeated request must not bypass the limit.
       const frames = [...names, ...names].map((channel) =>
-        request(TOPIC.subscribe, JSON.stringify({ channel }))
+        request(TOPIC.subscribe, encodeSubscribe(channel))
       );
       const codes = await Promise.all(frames.map((frame) => codeOf(client.answer(frame))));
       expect(new Set(codes)).toEqual(new Set(["resolved", "handler-failed"]));
@@ -421,7 +409,7 @@ describe("a client", () => {
       cluster.registerConnection(id, { userId: "ann" }, sink);
       const client = new ClientChannels(cluster.serving, undefined, id, sink, copyIdentity({}));
       for (let index = 0; index < 20; index++) {
-        const frame = request(TOPIC.subscribe, JSON.stringify({ channel: `${index}` }));
+        const frame = request(TOPIC.subscribe, encodeSubscribe(`${index}`));
         expect(await sim.settle(codeOf(client.answer(frame)))).toBe("resolved");
       }
       cluster.unregisterConnection(id);
@@ -1012,7 +1000,7 @@ describe("a client", () => {
 
 describe("a node on which too many channel requests wait", () => {
   const PAYLOADS = {
-    subscribe: (channel: string) => JSON.stringify({ channel }),
+    subscribe: (channel: string) => encodeSubscribe(channel),
     publish: (channel: string) => encodePublish(channel, ""),
     members: (channel: string) => channel,
   };

@@ -1,7 +1,7 @@
 /** Tests publications and subscriptions that are in flight while a node is drained or shuts down. */
 import { expect, test } from "bun:test";
 import { type Cluster, connect, type FlotillaClient, type Published, silentLogger } from "../../mod.ts";
-import { encodePublish, encodeRequest, TOPIC } from "../../src/client_protocol.ts";
+import { encodePublish, encodeRequest, encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
@@ -139,7 +139,7 @@ test("a node does not cache its replies to subscribe and unsubscribe requests", 
   const { cluster } = await sim.node("a");
   const client = openClient(cluster, "ann", { isSdk: true });
   // All requests have the same number, so a cached reply would keep the node from handling the next one.
-  const subscribe = { topic: TOPIC.subscribe, data: '{"channel":"news"}' };
+  const subscribe = { topic: TOPIC.subscribe, data: encodeSubscribe("news") };
   const counts: number[] = [];
   for (const request of [subscribe, { topic: TOPIC.unsubscribe, data: "news" }, subscribe]) {
     client.message(encodeRequest({ number: 1, ageMs: 0, sender: new Uint8Array(12), ...request }));

@@ -5,6 +5,7 @@ import {
   encodePublish,
   encodeRenewal,
   encodeRequest,
+  encodeSubscribe,
   SUBPROTOCOL,
   TOPIC,
 } from "../../src/client_protocol.ts";
@@ -142,7 +143,7 @@ describe("remove()", () => {
       ageMs: 0,
       sender: new Uint8Array(12),
       topic: TOPIC.subscribe,
-      data: '{"channel":"old"}',
+      data: encodeSubscribe("old"),
     };
     let number = 0;
     /** Subscribes to `old`, and returns the number of members of each channel. */
@@ -385,7 +386,7 @@ test("a client can subscribe even if the `channels` getter of its identity has b
   }
   const client = openClient(a.cluster, "tab", { isSdk: true, identity: new Login() as Identity });
   sessions.clear();
-  const data = JSON.stringify({ channel: "news" });
+  const data = encodeSubscribe("news");
   client.message(
     encodeRequest({ number: 1, ageMs: 0, sender: new Uint8Array(12), topic: TOPIC.subscribe, data }),
   );

@@ -1,7 +1,13 @@
 /** Tests a client's channel permissions when `authorize` is slow and credentials change. */
 import { describe, expect, test } from "bun:test";
 import { type ChannelAccess, type Identity, silentLogger } from "../../mod.ts";
-import { encodePublish, encodeRenewal, type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
+import {
+  encodePublish,
+  encodeRenewal,
+  encodeSubscribe,
+  type RequestFrame,
+  TOPIC,
+} from "../../src/client_protocol.ts";
 import { admissionOf, copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
@@ -19,7 +25,7 @@ interface World extends AsyncDisposable {
   readonly channels: ClientChannels;
   /** The errors that the node has logged. */
   readonly errors: string[];
-  request(topic: number, data: unknown): Promise<string>;
+  request(topic: number, data: string | Uint8Array): Promise<string>;
   members(name: string): Promise<string[]>;
 }
 
@@ -42,14 +48,13 @@ async function world(
     channels,
     errors,
     request(topic, data) {
-      const text = typeof data === "string" ? data : JSON.stringify(data);
       const frame: RequestFrame = {
         kind: "request",
         number: 1,
         ageMs: 0,
         sender: new Uint8Array(12),
         topic,
-        data: data instanceof Uint8Array ? new Uint8Array(data) : text,
+        data: data instanceof Uint8Array ? new Uint8Array(data) : data,
       };
       return channels.answer(frame);
     },
@@ -129,7 +134,7 @@ describe("a client", () => {
   test("a client that unsubscribes while authorize is pending is not subscribed afterwards", async () => {
     const answer = Promise.withResolvers<boolean>();
     await using it = await world(() => answer.promise);
-    const subscribing = it.request(TOPIC.subscribe, { channel: "news" });
+    const subscribing = it.request(TOPIC.subscribe, encodeSubscribe("news"));
     await it.request(TOPIC.unsubscribe, "news");
     answer.resolve(true);
     await it.sim.settle(subscribing);
@@ -145,7 +150,7 @@ describe("a client", () => {
     ["a client can publish right after a subscribe request that authorize refuses", false, []],
   ])("%s", async (_, maySubscribe, received) => {
     await using it = await world(({ action }) => action === "publish" || maySubscribe);
-    void codeOf(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
+    void codeOf(it.request(TOPIC.subscribe, encodeSubscribe("room:1", true)));
     const published = ["1", "2"].map((text) => it.request(TOPIC.publish, encodePublish("room:1", text)));
     await it.sim.settle(Promise.all(published));
     expect(it.sink.received).toEqual(received);
@@ -157,9 +162,9 @@ describe("a client", () => {
       await it.sim.settle(it.channels.subscribe("room:1"));
       await it.request(TOPIC.unsubscribe, "room:1");
     }
-    void it.request(TOPIC.subscribe, { channel: "room:1" });
+    void it.request(TOPIC.subscribe, encodeSubscribe("room:1"));
     const published = it.request(TOPIC.publish, encodePublish("room:1", "1"));
-    void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
+    void it.request(TOPIC.subscribe, encodeSubscribe("room:1", true));
     const [list] = await it.sim.settle(Promise.all([it.request(TOPIC.members, "room:1"), published]));
     expect([it.sink.received.includes("1"), list.includes("alice")]).toEqual([true, true]);
   });
@@ -171,7 +176,7 @@ describe("a client", () => {
     );
     await it.sim.settle(it.channels.subscribe("room:1"));
     void it.channels.renewed(copyIdentity({}));
-    void it.request(TOPIC.subscribe, { channel: "room:1", presence: true });
+    void it.request(TOPIC.subscribe, encodeSubscribe("room:1", true));
     const list = it.request(TOPIC.members, "room:1");
     await it.sim.clock.advance(10);
     it.node.connect("bob");
@@ -218,7 +223,7 @@ describe("a client", () => {
       const room = it.node.cluster.channel("room:1");
       await it.sim.settle(it.channels.subscribe("room:1"));
       await it.sim.settle(room.add("alice", { info: "guest" }));
-      await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
+      await it.sim.settle(it.request(TOPIC.subscribe, encodeSubscribe("room:1", true)));
       expect(await room.members()).toMatchObject([{ info: "guest" }]);
       await it.sim.settle(it.channels.renewed(copyIdentity(identity)));
       expect(await room.members()).toMatchObject([{ info: "host" }]);
@@ -227,8 +232,8 @@ describe("a client", () => {
 
   test("a client loses its subscription if it requests presence events without permission", async () => {
     await using it = await world(({ action }) => action === "subscribe");
-    await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1" }));
-    expect(await codeOf(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }))).toBe(
+    await it.sim.settle(it.request(TOPIC.subscribe, encodeSubscribe("room:1")));
+    expect(await codeOf(it.request(TOPIC.subscribe, encodeSubscribe("room:1", true)))).toBe(
       "unauthorized",
     );
     expect(await it.members("room:1")).toEqual([]);
@@ -259,12 +264,6 @@ describe("a client", () => {
       it.channels.removedFrom("other", "application");
     }
     expect([new Set(await it.sim.settle(codes)), calls]).toEqual([new Set(["resolved"]), 65]);
-  });
-
-  test("a client cannot bypass authorize with a channel name that is not a string", async () => {
-    await using it = await world(({ name }) => name !== "secret");
-    expect(await codeOf(it.request(TOPIC.subscribe, { channel: ["secret"] }))).toBe("invalid-option");
-    expect(await codeOf(it.request(TOPIC.subscribe, { channel: "secret" }))).toBe("unauthorized");
   });
 });
 
@@ -648,7 +647,7 @@ describe("new credentials", () => {
     const old = Promise.withResolvers<boolean>();
     const answers = [old.promise];
     await using it = await world(() => answers.shift() ?? Promise.resolve(true));
-    const subscribing = it.request(TOPIC.subscribe, { channel: "news" });
+    const subscribing = it.request(TOPIC.subscribe, encodeSubscribe("news"));
     await it.sim.clock.advance(1);
     const renewing = it.channels.renewed(copyIdentity({}));
     await it.sim.settle(renewing);
@@ -660,7 +659,7 @@ describe("new credentials", () => {
   test("a client is removed from a channel if it loses the presence right by renewing its credentials", async () => {
     let maySee = true;
     await using it = await world(({ action }) => action !== "presence" || maySee);
-    await it.sim.settle(it.request(TOPIC.subscribe, { channel: "room:1", presence: true }));
+    await it.sim.settle(it.request(TOPIC.subscribe, encodeSubscribe("room:1", true)));
     await it.sim.settle(it.channels.renewed(copyIdentity({ channels: { "room:1": {} } })));
     maySee = false;
     await it.sim.settle(it.channels.renewed(copyIdentity({})));

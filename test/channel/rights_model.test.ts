@@ -11,6 +11,7 @@ import type { FlotillaClient } from "../../src/client/contract.ts";
 import {
   decodeFromClient,
   decodePublish,
+  decodeSubscribe,
   encodePong,
   isPing,
   KIND,
@@ -297,7 +298,9 @@ class World {
           const text = decodePublish(frame.data as Bytes).data;
           if (!this.#publishers.has(text)) this.#publishers.set(text, connection);
         }
-        if (frame.topic === TOPIC.subscribe) note(connection, JSON.parse(`${frame.data}`).channel, "asked");
+        if (frame.topic === TOPIC.subscribe) {
+          note(connection, decodeSubscribe(`${frame.data}`).channel, "asked");
+        }
         if (frame.topic === TOPIC.unsubscribe) connection.reasons.delete(`${frame.data}`);
       }
       events.message(data);

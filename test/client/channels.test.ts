@@ -1,6 +1,7 @@
 /** Tests SDK channels under disconnects and late replies. Uses in-memory sockets. */
 import { describe, expect, test } from "bun:test";
 import {
+  decodeSubscribe,
   encodeGoodbye,
   encodeHello,
   encodeMissed,
@@ -669,7 +670,10 @@ test("subscribe() no longer asks for presence after the `join` listener is remov
   stop();
   void room.subscribe();
   client.close();
-  expect(subscriptions(socket).map(({ data }) => JSON.parse(String(data)).presence)).toEqual([true, false]);
+  expect(subscriptions(socket).map(({ data }) => decodeSubscribe(String(data)).presence)).toEqual([
+    true,
+    false,
+  ]);
 });
 
 test("a client that has removed its `join` listener does not ask for presence after a reconnect", async () => {
@@ -687,7 +691,7 @@ test("a client that has removed its `join` listener does not ask for presence af
   room.on("join", () => {});
   client.close();
   const requests = subscriptions(node.sockets[1]);
-  expect(requests.map(({ data }) => JSON.parse(String(data)).presence)).toEqual([false, true]);
+  expect(requests.map(({ data }) => decodeSubscribe(String(data)).presence)).toEqual([false, true]);
 });
 
 test("clients and channels do not look like plain objects, which Vue's ref() would wrap in a Proxy", async () => {

@@ -72,7 +72,7 @@ test(
 );
 
 test(
-  "a subscribe request that waits for a silent peer keeps little memory, and not its payload",
+  "a subscribe request that waits for a silent peer keeps little memory",
   async () => {
     await using child = startWithGc("subscription_memory.ts");
     const [, kept] = await child.waitFor(/(-?\d+) bytes/);

@@ -1,6 +1,6 @@
 /** Prints the extra memory that a subscribe request takes while it waits for a silent peer. Needs `gc()`. */
 import process from "node:process";
-import { TOPIC } from "../../src/client_protocol.ts";
+import { encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
@@ -30,7 +30,7 @@ const eve = new ClientChannels(
 );
 const sender = new Uint8Array(12);
 for (let number = 0; number < REQUESTS; number++) {
-  const data = JSON.stringify({ channel: "room", padding: "x".repeat(2_000) });
+  const data = encodeSubscribe("room");
   void eve.answer({ kind: "request", number, ageMs: 0, sender, topic: TOPIC.subscribe, data });
 }
 const waiting = await heapAfter(100);

@@ -454,15 +454,7 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "remove() finds a client that connected after its node had answered an earlier search",
   },
   {
-    harm: "clients block a node with oversized subscribe requests",
-    file: "src/server/client_channels.ts",
-    guard: "if (data.length <= REQUEST_CHARACTERS_MAX) return data;",
-    instead: "return data;",
-    testFile: "test/channel/bad_input.test.ts",
-    testName: "a node refuses an oversized subscribe request without parsing its JSON",
-  },
-  {
-    harm: "clients block a node with oversized error replies",
+    harm: "clients send oversized errors to the application",
     file: "src/server/clients.ts",
     guard: "checkErrorLength(data);",
     instead: "",

@@ -14,7 +14,6 @@ import {
 } from "../../src/client_protocol.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { ClientClose, FlotillaClient } from "../../src/client/contract.ts";
-import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import type { Listener } from "../../src/server/contract.ts";
 import { listen } from "../../src/server/listen.ts";
@@ -246,19 +245,6 @@ describe("an SDK client", () => {
     const long = "x".repeat(10_000);
     client.socket.send(encodeReply(1, long));
     client.socket.send(encodeReply(2, new FlotillaError("handler-failed", long)));
-    await until(
-      "both replies are handled",
-      () => client.closed !== undefined || cluster.clientFrames.length === 2,
-    );
-    expect([client.closed?.code, cluster.clientFrames.length]).toEqual([1002, 1]);
-  });
-
-  test("an SDK client is closed with 1002 when it replies with an error that has many JSON values", async () => {
-    const client = await connectSdk();
-    const letters = JSON.stringify([..."abcdefghijklmnopqrstuvwxyz"]);
-    const reply = encodeReply(1, new FlotillaError("handler-failed", letters));
-    client.socket.send(reply);
-    client.socket.send(concatBytes(reply.subarray(0, -1), utf8(`,"more":${letters}}`)));
     await until(
       "both replies are handled",
       () => client.closed !== undefined || cluster.clientFrames.length === 2,
