@@ -35,7 +35,7 @@ export class IdIndex {
 
   /** Returns the slot of `id`, or NONE. */
   find(id: string): number {
-    return (this.#places[this.#placeOf(id, this.#hash(id))] as number) - 1;
+    return (this.#places[this.#placeOf(id, hashOf(id, this.#seed))] as number) - 1;
   }
 
   /**
@@ -43,7 +43,7 @@ export class IdIndex {
    * new slot, the caller must not clear the old slot until after this call.
    */
   set(id: string, slot: number): void {
-    const hash = this.#hash(id);
+    const hash = hashOf(id, this.#seed);
     const place = this.#placeOf(id, hash);
     if (this.#places[place] === 0) this.#size++;
     this.#places[place] = slot + 1;
@@ -55,7 +55,7 @@ export class IdIndex {
   /** Removes `id` from the index. Call this before `id` is removed from `ids`. */
   delete(id: string): void {
     const mask = this.#places.length - 1;
-    let hole = this.#placeOf(id, this.#hash(id));
+    let hole = this.#placeOf(id, hashOf(id, this.#seed));
     if (this.#places[hole] === 0) return;
     this.#size--;
     for (let place = (hole + 1) & mask; this.#places[place] !== 0; place = (place + 1) & mask) {
@@ -97,18 +97,18 @@ export class IdIndex {
     hashes.set(this.#hashes);
     this.#hashes = hashes;
   }
+}
 
-  /**
-   * Returns a seeded hash of the id's UTF-16 code units. Each step mixes the high bits into the low bits, so
-   * that collisions depend on the whole seed.
-   */
-  #hash(id: string): number {
-    let hash = this.#seed;
-    for (let at = 0; at < id.length; at++) {
-      hash = Math.imul(hash ^ id.charCodeAt(at), 0xc2b2ae35);
-      hash ^= hash >>> 15;
-    }
-    hash = Math.imul(hash, 0x85ebca6b);
-    return hash ^ (hash >>> 13);
+/**
+ * Returns a seeded hash of the id's UTF-16 code units. Each step mixes the high bits into the low bits, so
+ * that collisions depend on the whole seed.
+ */
+export function hashOf(id: string, seed: number): number {
+  let hash = seed;
+  for (let at = 0; at < id.length; at++) {
+    hash = Math.imul(hash ^ id.charCodeAt(at), 0xc2b2ae35);
+    hash ^= hash >>> 15;
   }
+  hash = Math.imul(hash, 0x85ebca6b);
+  return hash ^ (hash >>> 13);
 }

@@ -1,5 +1,21 @@
-import { IdIndex, NONE } from "./id_index.ts";
+import { hashOf, IdIndex, NONE } from "./id_index.ts";
 import { systemRandom } from "./random.ts";
+
+let seed: number | undefined;
+
+/** Creates the seed on first use, because workerd has no random numbers while it loads a module. */
+function secretSeed(): number {
+  return seed ??= new DataView(systemRandom.bytes(4).buffer).getInt32(0);
+}
+
+/**
+ * Returns a key for an ordinary `Map` whose hash a client cannot predict. Use it instead of a `NameMap` if the order
+ * of the entries matters. The secret part fills the last 16 characters, because in Bun's hash, chosen characters can
+ * cancel those before them and the eight after them.
+ */
+export function saltedKey(name: string): string {
+  return `${name} ${String(hashOf(name, secretSeed())).padStart(16)}`;
+}
 
 /**
  * A map for keys that clients choose, such as the names of channels. Its hash has a secret seed. The string hash of
@@ -8,7 +24,7 @@ import { systemRandom } from "./random.ts";
 export class NameMap<Value> {
   readonly #names: string[] = [];
   readonly #values: Value[] = [];
-  readonly #index = new IdIndex(this.#names, new DataView(systemRandom.bytes(4).buffer).getInt32(0));
+  readonly #index = new IdIndex(this.#names, secretSeed());
 
   has(name: string): boolean {
     return this.#index.find(name) !== NONE;

@@ -300,7 +300,6 @@ export class ClientChannels {
    * fails, the client also loses its existing subscription to that channel. For `isExtra`, see `Wish`.
    */
   async subscribe(channel: string, presence = false, isExtra = false): Promise<void> {
-    // Checks the name first: the client may have sent any value, and `#unsubscribe` below needs a string.
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
     const request = ++wish.requests;

@@ -1,5 +1,6 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
@@ -121,7 +122,6 @@ export class ClientRights {
    * credentials. By the time the caller sees the rejection, a renewal may have granted the right.
    */
   async check(action: Action, channel: string, onRefused?: OnRefused): Promise<Grant> {
-    // The channel name is untrusted input and may not be a string.
     checkChannelName(channel);
     const key = keyOf(action, channel);
     const deadline = this.#serving.clock.now() + DECISION_MS_MAX;
@@ -301,5 +301,5 @@ function givenBy({ channels = {} }: IdentityCopy): Map<string, Grant> {
 }
 
 function keyOf(action: Action, channel: string): string {
-  return `${action} ${channel}`;
+  return saltedKey(`${action} ${channel}`);
 }

@@ -444,6 +444,49 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client cannot choose the keys in the cache of its rights", async () => {
+    const sim = new SimCluster(3);
+    const rights = new ClientRights(
+      (await sim.node("a")).cluster.serving,
+      () => true,
+      "eve",
+      copyIdentity({}),
+    );
+    const { set } = Map.prototype;
+    const keys: unknown[] = [];
+    try {
+      Map.prototype.set = function (key, value) {
+        keys.push(key);
+        return set.call(this, key, value);
+      };
+      void rights.check("publish", "chosen");
+    } finally {
+      Map.prototype.set = set;
+    }
+    expect(keys.filter((key) => /^publish chosen/.test(String(key)))).toEqual([
+      expect.stringMatching(/^publish chosen [ \d-]{16}$/),
+    ]);
+    await sim.stop();
+  });
+
+  test("a burst of publications cannot block a node whose `message` listener is slow", async () => {
+    const sim = new SimCluster(3);
+    const { cluster, clock } = await sim.node("a");
+    const room = cluster.channel("room");
+    let heard = 0;
+    // Each call of the listener takes 10 ms.
+    const now = clock.now.bind(clock);
+    clock.now = () => now() + 10 * heard;
+    room.on("message", () => void heard++);
+    await sim.clock.advance(6_000);
+    let heardInOneTurn = 0;
+    clock.timer(0, () => heardInOneTurn = heard);
+    await sim.settle(Promise.all(Array.from({ length: 100 }, () => room.publish("hi"))));
+    await sim.clock.advance(1);
+    expect([heardInOneTurn, heard]).toEqual([10, 100]);
+    await sim.stop();
+  });
+
   test("a cached right to publish or to see members does not keep the info that authorize has returned", async () => {
     const sim = new SimCluster(3);
     const { serving } = (await sim.node("a")).cluster;
