@@ -626,10 +626,10 @@ export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {
   return withText(headed(KIND.renewal), new URLSearchParams(query).toString());
 }
 
-/** Returns the parameters in a `renewal` message. @throws FlotillaError `malformed` */
-export function decodeRenewal(frame: Bytes): URLSearchParams {
+/** Returns the query string in a `renewal` message. @throws FlotillaError `malformed` */
+export function decodeRenewal(frame: Bytes): string {
   if (frame.byteLength > RENEWAL_BYTES_MAX) throw malformed("its credentials are too long");
-  return new URLSearchParams(textIn(frame, 1));
+  return textIn(frame, 1);
 }
 
 /**

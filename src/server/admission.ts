@@ -163,7 +163,7 @@ export type Admission =
   };
 
 /** Returns a refusal if the query of `url` would be slow to parse. Must be called before the query is read. */
-function refusalOfUrl(url: string): Admission | undefined {
+export function refusalOfUrl(url: string): Admission | undefined {
   const refuse = (reason: string): Admission => refused("bad-request", CLOSE.unauthorized, reason);
   if ((url.match(OTHER_PARAMETERS)?.length ?? 0) > URL_PARAMETERS_MAX) {
     return refuse(`the query may have at most ${URL_PARAMETERS_MAX} parameters other than channel`);

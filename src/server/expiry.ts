@@ -3,7 +3,7 @@ import type { Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
-import type { Admission, IdentityCopy } from "./admission.ts";
+import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
 import type { Serving } from "./serving.ts";
 
 /**
@@ -140,7 +140,9 @@ export class Expiry implements SocketEvents {
    * Authenticates the client's new credentials and updates the expiry time. If the credentials are rejected,
    * nothing changes, and the client may try again at the next renewal request.
    */
-  async #renew(query: URLSearchParams): Promise<void> {
+  async #renew(queryText: string): Promise<void> {
+    if (refusalOfUrl(`?${queryText}`) !== undefined) return;
+    const query = new URLSearchParams(queryText);
     const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
     // Builds the query in one step. Calling `searchParams.set()` for each parameter takes quadratic time.

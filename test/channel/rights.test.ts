@@ -8,6 +8,7 @@ import {
   type RequestFrame,
   TOPIC,
 } from "../../src/client_protocol.ts";
+import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
 import { admissionOf, copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
@@ -498,6 +499,19 @@ describe("new credentials", () => {
         await it.sim.clock.advance(1_000);
       }
       expect(it.sink.closedWith?.code).toBe(1011);
+    },
+  );
+
+  test.each([["a&", 300], ["%ff&", 100]])(
+    "a renewal that repeats %s too often is ignored before it is parsed",
+    async (part, count) => {
+      await using it = await world(() => true);
+      const urls: string[] = [];
+      const expiry = expiryOf(it, ({ url }) => (urls.push(url), {}));
+      await it.sim.clock.advance(800);
+      expiry.message(concatBytes(encodeRenewal({}), utf8(part.repeat(count))));
+      await it.sim.clock.advance(1);
+      expect([urls, it.sink.closedWith]).toEqual([[], undefined]);
     },
   );
 

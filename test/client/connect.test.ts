@@ -169,7 +169,7 @@ describe("query", () => {
     expect(socket.url).toBe("ws://node.test/ws?token=secret&after=17&room=null");
     const renewal = new Promise<string | Bytes>((resolve) => socket.send = resolve);
     socket.say(encodeRenew());
-    expect(Object.fromEntries(decodeRenewal(await renewal as Bytes))).toEqual({ after: "17", room: "null" });
+    expect(decodeRenewal(await renewal as Bytes)).toBe("after=17&room=null");
     client.close();
   });
 
@@ -181,7 +181,7 @@ describe("query", () => {
     const renewal = new Promise<string | Bytes>((resolve) => socket.send = resolve);
     socket.say(encodeRenew());
     socket.say(encodeRenew());
-    expect(Object.fromEntries(decodeRenewal(await renewal as Bytes))).toEqual({ token: "short" });
+    expect(decodeRenewal(await renewal as Bytes)).toBe("token=short");
     client.close();
   });
 
