@@ -9,15 +9,6 @@ function secretSeed(): number {
 }
 
 /**
- * Returns a key for an ordinary `Map` whose hash a client cannot predict. Use it instead of a `NameMap` if the order
- * of the entries matters. The secret part fills the last 16 characters, because in Bun's hash, chosen characters can
- * cancel those before them and the eight after them.
- */
-export function saltedKey(name: string): string {
-  return `${name} ${String(hashOf(name, secretSeed())).padStart(16)}`;
-}
-
-/**
  * A map for keys that clients choose, such as the names of channels. Its hash has a secret seed. The string hash of
  * Bun's `Map` has none, so clients could block a node with thousands of keys that collide.
  */
@@ -67,4 +58,48 @@ export class NameMap<Value> {
     this.#values[slot] = value;
     this.#index.set(name, slot);
   }
+}
+
+/**
+ * Like `NameMap`, for the tables of a single client. It keeps the order of insertion, and takes less memory while it
+ * is empty, but more for each entry.
+ */
+export class OrderedNameMap<Value> {
+  readonly #entries = new Map<string, readonly [name: string, value: Value]>();
+
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  has(name: string): boolean {
+    return this.#entries.has(saltedKey(name));
+  }
+
+  get(name: string): Value | undefined {
+    return this.#entries.get(saltedKey(name))?.[1];
+  }
+
+  set(name: string, value: Value): void {
+    this.#entries.set(saltedKey(name), [name, value]);
+  }
+
+  delete(name: string): boolean {
+    return this.#entries.delete(saltedKey(name));
+  }
+
+  clear(): void {
+    this.#entries.clear();
+  }
+
+  [Symbol.iterator](): Iterator<readonly [name: string, value: Value]> {
+    return this.#entries.values();
+  }
+}
+
+/**
+ * Returns a key whose hash a client cannot predict. The secret part fills the last 16 characters, because in Bun's
+ * hash, chosen characters can cancel all those before them and the eight after them.
+ */
+function saltedKey(name: string): string {
+  return `${name} ${String(hashOf(name, secretSeed())).padStart(16)}`;
 }

@@ -6,6 +6,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
+import { OrderedNameMap } from "../lib/name_map.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
@@ -70,9 +71,9 @@ export class ClientChannels {
    * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
    * memory.
    */
-  #publishChecks: Map<string, Promise<unknown>> | undefined;
+  #publishChecks: OrderedNameMap<Promise<unknown>> | undefined;
   /** The pending member-list requests, by channel. Created on first use. */
-  #listings: Map<string, Listings> | undefined;
+  #listings: OrderedNameMap<Listings> | undefined;
   /**
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
@@ -86,7 +87,7 @@ export class ClientChannels {
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
    * channels to which the application has added the client.
    */
-  readonly #subscribed = new Map<string, Wish>();
+  readonly #subscribed = new OrderedNameMap<Wish>();
 
   constructor(
     serving: Serving,
@@ -265,7 +266,7 @@ export class ClientChannels {
     // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
     // is checked again before it is answered.
     await checkRight();
-    const listings = this.#listings ??= new Map<string, Listings>();
+    const listings = this.#listings ??= new OrderedNameMap<Listings>();
     const earlier = listings.get(channel);
     // With `await sleep(clock, 0)` instead, the timers would not form a chain: see `serverClock`.
     const turns = earlier?.turns ?? new PacedJobs(this.#serving.clock, 1);
@@ -436,7 +437,7 @@ export class ClientChannels {
    * its own message. A publication that shares an older check can still overtake the subscription.
    */
   #checkPublishing(channel: string): Promise<unknown> {
-    const checks = this.#publishChecks ??= new Map<string, Promise<unknown>>();
+    const checks = this.#publishChecks ??= new OrderedNameMap<Promise<unknown>>();
     let check = checks.get(channel);
     if (check === undefined) {
       const start = (): Promise<unknown> => this.#rights.check("publish", channel);

@@ -1,6 +1,6 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { saltedKey } from "../lib/name_map.ts";
+import { OrderedNameMap } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
@@ -43,14 +43,14 @@ export class ClientRights {
   readonly #connectionId: string;
   #identity: Identity;
   /** The client's cached rights, by action and channel, oldest first. */
-  readonly #rights = new Map<string, Right>();
+  readonly #rights = new OrderedNameMap<Right>();
   /** The total size of the cached rights. */
   #bytes = 0;
   /** The part of `#bytes` that is counted in the node's `rightsBudget`. */
   #budgetedBytes = 0;
   #hasEnded = false;
   /** The waiting checks, by channel. They are kept apart from `#rights`, because that cache may evict them. */
-  readonly #waiting = new Map<string, WaitingChecks>();
+  readonly #waiting = new OrderedNameMap<WaitingChecks>();
   /** How many times the client has sent new credentials. */
   #renewals = 0;
   /**
@@ -196,7 +196,8 @@ export class ClientRights {
     rightsBudget.give(this.#budgetedBytes);
     const bytesMax = this.#hasEnded ? 0 : OWN_BYTES + Math.max(rightsBudget.bytesMax - rightsBudget.used, 0);
     while (this.#bytes > bytesMax || this.#rights.size > RIGHTS_MAX) {
-      this.#forget(this.#rights.keys().next().value as string);
+      const [oldest] = this.#rights;
+      this.#forget(oldest?.[0] as string);
     }
     this.#budgetedBytes = Math.max(this.#bytes - OWN_BYTES, 0);
     rightsBudget.add(this.#budgetedBytes);
@@ -301,5 +302,5 @@ function givenBy({ channels = {} }: IdentityCopy): Map<string, Grant> {
 }
 
 function keyOf(action: Action, channel: string): string {
-  return saltedKey(`${action} ${channel}`);
+  return `${action} ${channel}`;
 }

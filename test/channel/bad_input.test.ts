@@ -270,7 +270,7 @@ describe("a client", () => {
       Set.prototype.add = add;
     }
     await sim.stop();
-    // The tables of a single client may have such keys: two for each of its ten channels.
+    // The tables of a single client are small here. Another test checks their keys.
     expect(largest).toBeLessThan(100);
   });
 
@@ -444,28 +444,25 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a client cannot choose the keys in the cache of its rights", async () => {
+  test("a client cannot choose the keys of the Maps that hold its rights and its waiting requests", async () => {
     const sim = new SimCluster(3);
-    const rights = new ClientRights(
-      (await sim.node("a")).cluster.serving,
-      () => true,
-      "eve",
-      copyIdentity({}),
-    );
+    const eve = clientOf(await sim.node("a"), "eve", () => true);
     const { set } = Map.prototype;
-    const keys: unknown[] = [];
+    const keys: string[] = [];
     try {
       Map.prototype.set = function (key, value) {
-        keys.push(key);
+        if (typeof key === "string") keys.push(key);
         return set.call(this, key, value);
       };
-      void rights.check("publish", "chosen");
+      await sim.settle(Promise.all([
+        eve.answer(request(TOPIC.subscribe, encodeSubscribe("chosen"))),
+        eve.answer(request(TOPIC.publish, encodePublish("chosen", "hi"))),
+        eve.answer(request(TOPIC.members, "chosen")),
+      ]));
     } finally {
       Map.prototype.set = set;
     }
-    expect(keys.filter((key) => /^publish chosen/.test(String(key)))).toEqual([
-      expect.stringMatching(/^publish chosen [ \d-]{16}$/),
-    ]);
+    expect(keys.filter((key) => key.endsWith("chosen"))).toEqual([]);
     await sim.stop();
   });
 
