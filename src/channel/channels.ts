@@ -625,11 +625,10 @@ export class Channels {
     throw new FlotillaError("unsupported", `cannot see who joins channel ${shown(name)}: ${rule}`);
   }
 
-  #heard(audience: string, data: string | Bytes, head: Bytes): boolean {
-    if (!this.#audiences.isHeard(audience)) return false;
+  #heard(audience: string, data: string | Bytes, head: Bytes): void {
+    if (!this.#audiences.isHeard(audience)) return;
     const { info } = decodePublication(head);
     this.#listeners.emit(audience, { data: typeof data === "string" ? data : new Uint8Array(data), info });
-    return true;
   }
 }
 

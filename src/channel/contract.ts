@@ -147,6 +147,9 @@ export interface Channel {
    *
    * Other nodes learn of the listener after a short delay, usually a few milliseconds. The listener may miss
    * messages that they publish before then.
+   *
+   * Keep the listener short. One client's burst can call it thousands of times in one turn of the event loop. If
+   * that takes longer than `peerTimeoutMs`, the other nodes declare this node down.
    */
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**

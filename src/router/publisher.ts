@@ -59,8 +59,6 @@ const UNANSWERED_MAX = 10_000;
  * burst of short publications in a large channel would block the node for many seconds.
  */
 const TURN_COPIES = 40_000;
-/** Each millisecond in the application's `message` listeners counts as this many copies. */
-const LISTENER_COPIES_PER_MS = 400;
 /**
  * Once this many bytes were published to local clients in one turn, `publish()` pauses before it resolves.
  * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
@@ -119,11 +117,8 @@ export interface PublisherContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   /** Returns this node's own connections that belong to an audience. */
   readonly recipients: (audience: string) => Iterable<Recipient>;
-  /**
-   * Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. Returns
-   * whether the application has a listener for the message.
-   */
-  readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => boolean;
+  /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
+  readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
@@ -396,14 +391,11 @@ export class Publisher implements LinkService {
     const tally = new Tally(this.#share, copyBytes);
     let remaining: Recipient[] | undefined;
     return () => {
-      const startedAt = clock.now();
-      const isLate = startedAt >= deadline;
+      const isLate = clock.now() >= deadline;
       if (this.#turnCopies >= TURN_COPIES) {
         return isLate ? { connections: tally.accepted, unknown: 1 } : undefined;
       }
-      if (remaining === undefined && heard?.(audience, copies.data, head) === true) {
-        this.#countCopies(Math.ceil((clock.now() - startedAt) * LISTENER_COPIES_PER_MS));
-      }
+      if (remaining === undefined) heard?.(audience, copies.data, head);
       let waiting: Recipient[] | undefined;
       // Lists the recipients only once. Otherwise, a client that reconnects before a retry, or during a socket's
       // `send()`, could get the message twice.
@@ -412,7 +404,7 @@ export class Publisher implements LinkService {
         if (connectionId === except) continue;
         const mayUseReserve = this.#share.fits(copyBytes);
         if (waiting === undefined && (memory.makeRoom(copyBytes, mayUseReserve) || isLate)) {
-          this.#countCopies(1);
+          if (this.#turnCopies++ === 0) this.#resetAfterTurn();
           tally.add();
           const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
@@ -427,11 +419,8 @@ export class Publisher implements LinkService {
     };
   }
 
-  #countCopies(count: number): void {
-    if (this.#turnCopies === 0 && count > 0) {
-      this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
-    }
-    this.#turnCopies += count;
+  #resetAfterTurn(): void {
+    this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
   }
 }
 

@@ -466,24 +466,6 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a burst of publications cannot block a node whose `message` listener is slow", async () => {
-    const sim = new SimCluster(3);
-    const { cluster, clock } = await sim.node("a");
-    const room = cluster.channel("room");
-    let heard = 0;
-    // Each call of the listener takes 10 ms.
-    const now = clock.now.bind(clock);
-    clock.now = () => now() + 10 * heard;
-    room.on("message", () => void heard++);
-    await sim.clock.advance(6_000);
-    let heardInOneTurn = 0;
-    clock.timer(0, () => heardInOneTurn = heard);
-    await sim.settle(Promise.all(Array.from({ length: 100 }, () => room.publish("hi"))));
-    await sim.clock.advance(1);
-    expect([heardInOneTurn, heard]).toEqual([10, 100]);
-    await sim.stop();
-  });
-
   test("a cached right to publish or to see members does not keep the info that authorize has returned", async () => {
     const sim = new SimCluster(3);
     const { serving } = (await sim.node("a")).cluster;
