@@ -100,7 +100,7 @@ export class IdIndex {
 }
 
 /**
- * Returns a seeded hash of the id's UTF-16 code units. Each step mixes the high bits into the low bits, so
+ * Returns a seeded hash of the UTF-16 code units of `id`. Each step mixes the high bits into the low bits, so
  * that collisions depend on the whole seed.
  */
 export function hashOf(id: string, seed: number): number {

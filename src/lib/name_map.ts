@@ -1,6 +1,8 @@
 import { hashOf, IdIndex, NONE } from "./id_index.ts";
 import { systemRandom } from "./random.ts";
 
+const SALT_LENGTH = 16;
+
 let seed: number | undefined;
 
 /** Creates the seed on first use, because workerd has no random numbers while it loads a module. */
@@ -65,7 +67,7 @@ export class NameMap<Value> {
  * is empty, but more for each entry.
  */
 export class OrderedNameMap<Value> {
-  readonly #entries = new Map<string, readonly [name: string, value: Value]>();
+  readonly #entries = new Map<string, Value>();
 
   get size(): number {
     return this.#entries.size;
@@ -76,11 +78,11 @@ export class OrderedNameMap<Value> {
   }
 
   get(name: string): Value | undefined {
-    return this.#entries.get(saltedKey(name))?.[1];
+    return this.#entries.get(saltedKey(name));
   }
 
   set(name: string, value: Value): void {
-    this.#entries.set(saltedKey(name), [name, value]);
+    this.#entries.set(saltedKey(name), value);
   }
 
   delete(name: string): boolean {
@@ -91,15 +93,15 @@ export class OrderedNameMap<Value> {
     this.#entries.clear();
   }
 
-  [Symbol.iterator](): Iterator<readonly [name: string, value: Value]> {
-    return this.#entries.values();
+  *[Symbol.iterator](): Iterator<[name: string, value: Value]> {
+    for (const [key, value] of this.#entries) yield [key.slice(0, -SALT_LENGTH), value];
   }
 }
 
 /**
- * Returns a key whose hash a client cannot predict. The secret part fills the last 16 characters, because in Bun's
- * hash, chosen characters can cancel all those before them and the eight after them.
+ * Returns a key whose hash a client cannot predict. A crafted run of characters makes Bun's hash ignore everything
+ * before it and the next eight characters. So the secret part comes last, and is longer than eight characters.
  */
 function saltedKey(name: string): string {
-  return `${name} ${String(hashOf(name, secretSeed())).padStart(16)}`;
+  return name + String(hashOf(name, secretSeed())).padStart(SALT_LENGTH);
 }

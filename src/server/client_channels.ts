@@ -162,7 +162,7 @@ export class ClientChannels {
       case TOPIC.subscribe: {
         const { channel, presence } = decodeSubscribe(textOf(data));
         checkChannelName(channel);
-        // `await` or a closure would take more memory while a peer is silent.
+        // Does not await, to save memory while the request waits for a silent peer.
         return this.#subscribeCounted(channel, presence).then(emptyReply);
       }
       case TOPIC.unsubscribe:

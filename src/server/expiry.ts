@@ -141,6 +141,7 @@ export class Expiry implements SocketEvents {
    * nothing changes, and the client may try again at the next renewal request.
    */
   async #renew(queryText: string): Promise<void> {
+    // `identify` would reject such a query too, but only after the slow parsing below.
     if (refusalOfUrl(`?${queryText}`) !== undefined) return;
     const query = new URLSearchParams(queryText);
     const { identity, url, headers, identify } = this.#authorization;

@@ -1,4 +1,5 @@
 import type { Clock, Timer } from "../lib/clock.ts";
+import { OrderedNameMap } from "../lib/name_map.ts";
 
 /**
  * If a client leaves one channel this many times within `PERIOD_MS`, the client must wait before it
@@ -15,7 +16,7 @@ const PERIOD_MS = 1_000;
 export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
   /** For each channel, how often the client has left it in the current period. A period lasts `PERIOD_MS`. */
-  readonly #counts = new Map<string, number>();
+  readonly #counts = new OrderedNameMap<number>();
   /** Fires at the end of the current period. */
   #timer: Timer | undefined;
   #pause: PromiseWithResolvers<void> | undefined;

@@ -459,6 +459,7 @@ describe("a client", () => {
         eve.answer(request(TOPIC.publish, encodePublish("chosen", "hi"))),
         eve.answer(request(TOPIC.members, "chosen")),
       ]));
+      await eve.answer(request(TOPIC.unsubscribe, "chosen"));
     } finally {
       Map.prototype.set = set;
     }
