@@ -74,7 +74,7 @@ const WATCH_COST_MIN = 10;
  * peers at once, and each frame makes a client reload the state of all its channels.
  */
 const MISSED_PAUSE_MS = 1_000;
-/** How often `add()` and `remove()` try to reach a client that keeps reconnecting. */
+/** The maximum number of attempts of `add()` and `remove()` if the client keeps reconnecting. */
 const ATTEMPTS_MAX = 5;
 
 export interface ChannelsContext {
@@ -521,8 +521,8 @@ export class Channels {
     let denied: number | undefined;
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const route = directory.lookup(connectionId) ?? await this.#search(connectionId);
-      // Does not retry a route whose owner has answered `not-found`. `denied` is that route's stamp. If the
-      // client has reconnected, its route has a new stamp and is tried.
+      // `denied` is the stamp of the last route whose owner answered `not-found`. Retrying that route is pointless.
+      // A reconnect creates a route with a new stamp.
       if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
       try {
         const answer = await this.#requests.call(route.nodeId, request, args, options);

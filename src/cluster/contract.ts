@@ -335,8 +335,8 @@ export interface Cluster {
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
    * Requests that arrive together are handled in one turn of the event loop, and each reply is copied. If that takes
-   * longer than `peerTimeoutMs`, the other nodes declare this node down. So if the handler computes for
-   * milliseconds or returns long replies, callers must limit how many requests they have in flight.
+   * longer than `peerTimeoutMs`, the other nodes declare this node down. So if the handler is
+   * CPU-intensive or returns long replies, callers must limit how many requests they have in flight.
    *
    * @example
    * ```ts

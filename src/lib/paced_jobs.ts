@@ -24,7 +24,7 @@ export class PacedJobs {
   readonly #turnBudget: number;
   readonly #jobs = new Deque<Job>();
   readonly #groups: Groups = new Map();
-  /** The groups that are strings, such as the names of channels. Created on first use. */
+  /** Like `#groups`, for string keys, which clients may choose (channel names). Created on first use. */
   #namedGroups: Groups | undefined;
   /** The cost of the steps in the current turn. */
   #spent = 0;

@@ -162,7 +162,7 @@ export class ClientChannels {
       case TOPIC.subscribe: {
         const { channel, presence } = decodeSubscribe(textOf(data));
         checkChannelName(channel);
-        // Does not await, to save memory while the request waits for a silent peer.
+        // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
         return this.#subscribeCounted(channel, presence).then(emptyReply);
       }
       case TOPIC.unsubscribe:

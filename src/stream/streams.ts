@@ -162,7 +162,7 @@ export class ClusterStreams implements LinkService {
     const lock = readable.getReader();
     await call.open();
     lock.releaseLock();
-    // The pipe must not cancel the source itself. On Node 22, it may fail with an internal TypeError instead of
+    // Cancels the source explicitly. On Node 22, `pipeTo()` could cancel it with an internal TypeError instead of
     // the call's error (nodejs/node#62036).
     const cancelSource = (thrown?: unknown): void =>
       void readable.cancel(call.cancelled?.error ?? thrown).catch(() => {});
