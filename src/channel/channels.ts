@@ -163,7 +163,7 @@ export class Channels {
       links,
       recipients: (audience) =>
         audience === EVERYONE ? directory.localConnections() : this.#audiences.of(audience),
-      heard: (audience, data, head) => this.#heard(audience, data, head),
+      listenerCall: (audience, data, head) => this.#listenerCall(audience, data, head),
       memory,
       clock,
       options,
@@ -625,10 +625,12 @@ export class Channels {
     throw new FlotillaError("unsupported", `cannot see who joins channel ${shown(name)}: ${rule}`);
   }
 
-  #heard(audience: string, data: string | Bytes, head: Bytes): void {
-    if (!this.#audiences.isHeard(audience)) return;
+  /** See `PublisherContext.listenerCall`. */
+  #listenerCall(audience: string, data: string | Bytes, head: Bytes): (() => void) | undefined {
+    if (!this.#audiences.isHeard(audience)) return undefined;
     const { info } = decodePublication(head);
-    this.#listeners.emit(audience, { data: typeof data === "string" ? data : new Uint8Array(data), info });
+    const message = { data: typeof data === "string" ? data : new Uint8Array(data), info };
+    return () => void this.#listeners.emit(audience, message);
   }
 }
 

@@ -148,8 +148,9 @@ export interface Channel {
    * Other nodes learn of the listener after a short delay, usually a few milliseconds. The listener may miss
    * messages that they publish before then.
    *
-   * Keep the listener short. One client's burst can call it thousands of times in one turn of the event loop. If
-   * that takes longer than `peerTimeoutMs`, the other nodes declare this node down.
+   * In a burst, a node calls its listeners for about 100 ms at a time, and further messages wait. If a message is
+   * still waiting when its `timeoutMs` has passed, the listener misses it, and `publish` reports `unknown`. The node
+   * does not wait for a promise that the listener returns.
    */
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**

@@ -334,9 +334,9 @@ export interface Cluster {
    * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
-   * Requests that arrive together are handled in one turn of the event loop, and each reply is copied. If that takes
-   * longer than `peerTimeoutMs`, the other nodes declare this node down. So if the handler is
-   * CPU-intensive or returns long replies, callers must limit how many requests they have in flight.
+   * In a burst, a node calls its handlers for about 100 ms at a time. The further requests of each peer wait in
+   * order, and are dropped when they time out. Work that a handler does after an `await` is not limited in this way,
+   * so callers must then limit how many requests they have in flight.
    *
    * @example
    * ```ts

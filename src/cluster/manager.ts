@@ -11,6 +11,7 @@ import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";
+import { PacedCalls } from "../lib/paced_calls.ts";
 import type { ClusterLinks } from "../link/links.ts";
 import { RAFT_PORT, type RaftPart, type ReplicatedMap, type WaitOptions } from "../raft/contract.ts";
 import {
@@ -131,6 +132,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#nodeRequests = new NodeRequests({
       links,
       port: NODE_REQUESTS_PORT,
+      calls: new PacedCalls(clock),
       clock,
       logger,
       options: routerOptions,

@@ -72,6 +72,17 @@ export class PacedJobs {
     return this.call(() => ({ result: undefined, cost }), group);
   }
 
+  /** Whether a new job would start at once. */
+  get hasBudget(): boolean {
+    return this.#spent < this.#turnBudget && this.#jobs.size === 0;
+  }
+
+  /** Deducts the cost of finished work from this turn's budget. */
+  deduct(cost: number): void {
+    if (this.#spent === 0 && cost > 0) this.#clock.timer(0, () => this.#beginTurn());
+    this.#spent += cost;
+  }
+
   /** If jobs are waiting, adds `cost` to the budget of the next turn. */
   extend(cost: number): void {
     if (this.#jobs.size > 0) this.#extra += cost;
@@ -99,8 +110,7 @@ export class PacedJobs {
       if (job === undefined) return;
       const { done, value: cost = 0 } = job.next();
       if (!done) this.#jobs.pushBack(job);
-      if (this.#spent === 0 && cost > 0) this.#clock.timer(0, () => this.#beginTurn());
-      this.#spent += cost;
+      this.deduct(cost);
     }
   }
 

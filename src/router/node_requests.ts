@@ -2,7 +2,7 @@
  * Requests from node to node. They travel on the MESSAGES lane, and so do the replies, because both can be
  * long. Errors are short and travel on the CONTROL lane, which is never full. Numbers are varints.
  *
- *   request   0 for bytes, 1 for text | number | topic | payload
+ *   request   0 for bytes, 1 for text | number | timeoutMs | topic | payload
  *   reply     2 for bytes, 3 for text | number | payload
  *   error     4 | number | code | message
  *   refusal   5 | number | topic    (the node has no handler for the topic)
@@ -18,6 +18,7 @@ import type { Clock } from "../lib/clock.ts";
 import { describeThrown, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
+import type { CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
@@ -47,6 +48,13 @@ const REFUSED_TOPICS_MAX = 1_000;
 
 const FORM = { bytes: 0, text: 1, replyBytes: 2, replyText: 3, error: 4, refusal: 5, offer: 6 } as const;
 
+/** The error for a request whose handler was not called. */
+const NOT_HANDLED = {
+  full: ["backpressure", "too many requests wait for its handlers; send fewer at once"],
+  late: ["timeout", "the request waited too long behind earlier ones; send fewer at once"],
+  stopped: ["node-lost", "the node is stopping"],
+} as const;
+
 /** Answers a request from any node, including this one. Returns text or bytes, or a promise of either. */
 export type NodeRequestHandler = (data: string | Bytes, from: { readonly nodeId: string }) => unknown;
 
@@ -60,6 +68,8 @@ export interface NodeRequestsContext {
   readonly logger: Logger;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "waitingBytesMax">;
   readonly joined: Joined;
+  /** Paces the handlers of peers' requests. If omitted, they are called at once. */
+  readonly calls?: PacedCalls;
 }
 
 /** A validated request. */
@@ -68,6 +78,12 @@ interface Question {
   readonly data: string | Bytes;
   timeoutMs: number;
   readonly signal: AbortSignal | undefined;
+}
+
+/** A peer's request. */
+interface Incoming extends Omit<Question, "signal"> {
+  readonly session: Session;
+  readonly number: number;
 }
 
 interface RequestPeer {
@@ -129,7 +145,8 @@ export class NodeRequests implements LinkService {
 
   /**
    * Gives a topic its own queue limits, so that long frames of other topics cannot crowd it out. Only for a few
-   * topics: all frames to a peer wait in one queue, and each isolated topic can make that queue longer.
+   * topics: all frames to a peer wait in one queue, and each isolated topic can make that queue longer. The topic's
+   * handler is always called at once, so it must pace its own work.
    */
   isolate(topic: string): void {
     this.#isolated.add(topic);
@@ -220,6 +237,7 @@ export class NodeRequests implements LinkService {
   stop(): void {
     this.#stopped = true;
     this.#replies.stop();
+    this.#context.calls?.stop();
   }
 
   // --- LinkService ---
@@ -252,6 +270,7 @@ export class NodeRequests implements LinkService {
       throw reader.malformed(`has the form ${form} on lane ${lane}`);
     }
     const isRequest = form === FORM.bytes || form === FORM.text;
+    const timeoutMs = isRequest ? reader.varint() : 0;
     const topic = isRequest ? reader.text(TOPIC_BYTES_MAX) : "";
     const payload = frame.subarray(frame.byteLength - reader.rest().byteLength);
     const isText = form === FORM.text || form === FORM.replyText;
@@ -259,10 +278,21 @@ export class NodeRequests implements LinkService {
     const data = isText ? asText(payload, "the text of a request") : new Uint8Array(payload);
     if (!isRequest) return this.#replies.answered(session, number, data);
     if (!this.#handlers.has(topic)) return this.#refuse(session, number, topic);
-    if (this.#stopped) return this.#reply(session, number, topic, stopping(this.#context.links.nodeId));
-    void this.#answer(topic, data, session.nodeId).then((reply) =>
-      this.#reply(session, number, topic, reply)
-    );
+    this.#handleInTurn({ session, number, topic, data, timeoutMs }, payload.byteLength);
+  }
+
+  #handleInTurn({ session, number, topic, data, timeoutMs }: Incoming, bytes: number): void {
+    const { calls, clock, links } = this.#context;
+    const reply = (reply: string | Bytes | FlotillaError): void => this.#reply(session, number, topic, reply);
+    const run = (): void => void this.#answer(topic, data, session.nodeId).then(reply);
+    const report = (outcome: CallOutcome): void => {
+      if (outcome !== "called") reply(notHandled(links.nodeId, outcome));
+    };
+    if (this.#stopped) return report("stopped");
+    if (calls === undefined || this.#isolated.has(topic)) return run();
+    const outcome = calls.add(session.nodeId, { run, bytes, deadline: clock.now() + timeoutMs });
+    if (outcome instanceof Promise) void outcome.then(report);
+    else report(outcome);
   }
 
   writable(session: Session, lane: Lane): void {
@@ -287,7 +317,10 @@ export class NodeRequests implements LinkService {
     if (unhandled.has(topic)) return noHandler(nodeId, topic);
     let frame: Frame | undefined;
     const send = (number: number): void => {
-      frame = this.#frame(typeof data === "string" ? FORM.text : FORM.bytes, number, data, topic);
+      frame = this.#frame(typeof data === "string" ? FORM.text : FORM.bytes, number, data, {
+        topic,
+        timeoutMs,
+      });
       const error = sendOrExplain(queue, frame, nodeId, this.#groupOf("request", topic));
       if (error !== undefined) this.#replies.answered(queue.session, number, error);
     };
@@ -363,10 +396,18 @@ export class NodeRequests implements LinkService {
     session.send(CONTROL, this.#context.port, this.#writer.take());
   }
 
-  #frame(form: number, number: number, data: string | Bytes, topic?: string): Frame {
+  #frame(
+    form: number,
+    number: number,
+    data: string | Bytes,
+    request?: Pick<Question, "topic" | "timeoutMs">,
+  ): Frame {
     this.#writer.byte(form);
     this.#writer.varint(number);
-    if (topic !== undefined) this.#writer.text(topic);
+    if (request !== undefined) {
+      this.#writer.varint(Math.ceil(request.timeoutMs));
+      this.#writer.text(request.topic);
+    }
     return { head: this.#writer.take(), payload: typeof data === "string" ? utf8(data) : data };
   }
 }
@@ -395,11 +436,9 @@ function noHandler(nodeId: string, topic: string): FlotillaError {
   return new FlotillaError("unsupported", `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
 }
 
-function stopping(nodeId: string): FlotillaError {
-  return new FlotillaError(
-    "node-lost",
-    `cannot get a reply from node ${shown(nodeId)}: the node is stopping`,
-  );
+function notHandled(nodeId: string, outcome: keyof typeof NOT_HANDLED): FlotillaError {
+  const [code, why] = NOT_HANDLED[outcome];
+  return new FlotillaError(code, `cannot get a reply from node ${shown(nodeId)}: ${why}`);
 }
 
 function checkTopic(topic: unknown): void {

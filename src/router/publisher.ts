@@ -24,6 +24,7 @@ import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
+import { type CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -117,8 +118,11 @@ export interface PublisherContext {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register">;
   /** Returns this node's own connections that belong to an audience. */
   readonly recipients: (audience: string) => Iterable<Recipient>;
-  /** Called once for each message, before the connections get it. `head` is an encoded `PublicationHead`. */
-  readonly heard?: (audience: string, data: string | Bytes, head: Bytes) => void;
+  /**
+   * Returns a function that passes a message to the application's listeners, or undefined if the audience has none.
+   * `head` is an encoded `PublicationHead`.
+   */
+  readonly listenerCall?: (audience: string, data: string | Bytes, head: Bytes) => (() => void) | undefined;
   /** The memory budget for messages queued for this node's clients. */
   readonly memory: Pick<ClientMemory, "makeRoom" | "bytesMax">;
   readonly clock: Clock;
@@ -143,6 +147,8 @@ export class Publisher implements LinkService {
   /** Counts the memory of all copies that are still in outboxes: see `MEMORY_SHARE`. */
   readonly #share: ByteBudget;
   readonly #pauses: LoopPauses;
+  /** The calls of the application's listeners, grouped by audience. */
+  readonly #listenerCalls: PacedCalls;
   readonly #origin: number;
   #lastNumber = 0;
   /** How many times this node has lost a peer that may still be running. */
@@ -160,6 +166,7 @@ export class Publisher implements LinkService {
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
     this.#share = new ByteBudget(context.memory.bytesMax / MEMORY_SHARE);
     this.#pauses = new LoopPauses(context.clock);
+    this.#listenerCalls = new PacedCalls(context.clock);
     this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
@@ -212,6 +219,7 @@ export class Publisher implements LinkService {
   stop(): void {
     this.#stopped = true;
     this.#answers.stop();
+    this.#listenerCalls.stop();
     // The oldest waiting publication may have reached some clients. Without an answer, the publishing node
     // would report that the publication reached no client here.
     this.#queue.front()?.resolve(UNCONFIRMED);
@@ -308,15 +316,15 @@ export class Publisher implements LinkService {
     const framed = payload.subarray(payload.byteLength - byteLength - head.byteLength);
     const copies = new Copies(data, byteLength, () => framed, { audience, except, head });
     const isTooLong = byteLength > this.#context.options.messageBytesMax;
-    const answer = ({ connections, unknown }: Published): void => {
-      this.#writer.varint(number);
-      this.#writer.varint(connections);
-      this.#writer.varint(unknown);
-      session.send(CONTROL, PUBLISHER_PORT, this.#writer.take());
-    };
-    const result = isTooLong ? UNCONFIRMED : this.#passOn(copies, remainingMs);
-    if (result instanceof Promise) void result.then(answer);
-    else answer(result);
+    this.#answer(session, number, isTooLong ? UNCONFIRMED : this.#passOn(copies, remainingMs));
+  }
+
+  #answer(session: Session, number: number, result: Published | Promise<Published>): void {
+    if (result instanceof Promise) return void result.then((known) => this.#answer(session, number, known));
+    this.#writer.varint(number);
+    this.#writer.varint(result.connections);
+    this.#writer.varint(result.unknown);
+    session.send(CONTROL, PUBLISHER_PORT, this.#writer.take());
   }
 
   writable(session: Session, lane: Lane): void {
@@ -344,15 +352,29 @@ export class Publisher implements LinkService {
     else this.#answers.end(session);
   }
 
-  // --- To this node's own connections ---
+  // --- To this node's own listeners and connections ---
+
+  /**
+   * Passes a message to the listeners and the connections of this node. Connections never wait for a listener. The
+   * result does, so that a slow listener slows down a publisher that awaits its calls.
+   */
+  #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
+    const { clock, listenerCall } = this.#context;
+    const { data, bytes, to: { audience, head } } = copies;
+    const deadline = clock.now() + remainingMs;
+    const run = listenerCall?.(audience, data, head);
+    const heard = run === undefined ? "called" : this.#listenerCalls.add(audience, { run, bytes, deadline });
+    const sent = this.#send(copies, deadline);
+    return heard === "called" ? sent : resultOf(sent, heard);
+  }
 
   /**
    * Queues a message for its recipients on this node, and returns how many of their outboxes accepted it.
    * Returns a promise if the message has to wait for memory, for the next turn or behind an earlier message.
    * Drops the message if too many bytes are already waiting.
    */
-  #passOn(copies: Copies, remainingMs: number): Published | Promise<Published> {
-    const attempt = this.#attemptFor(copies, this.#context.clock.now() + remainingMs);
+  #send(copies: Copies, deadline: number): Published | Promise<Published> {
+    const attempt = this.#attemptFor(copies, deadline);
     const isFirst = this.#queue.size === 0;
     const result = isFirst ? attempt() : undefined;
     if (result !== undefined) return result;
@@ -383,7 +405,7 @@ export class Publisher implements LinkService {
    * turn of the event loop ends, and until then every recipient's copy takes memory.
    */
   #attemptFor(copies: Copies, deadline: number): Attempt {
-    const { clock, memory, recipients, heard } = this.#context;
+    const { clock, memory, recipients } = this.#context;
     const { audience, except, head } = copies.to;
     // The memory for one client's copy of the message. This slightly overestimates it for plain WebSocket
     // clients.
@@ -395,7 +417,6 @@ export class Publisher implements LinkService {
       if (this.#turnCopies >= TURN_COPIES) {
         return isLate ? { connections: tally.accepted, unknown: 1 } : undefined;
       }
-      if (remaining === undefined) heard?.(audience, copies.data, head);
       let waiting: Recipient[] | undefined;
       // Lists the recipients only once. Otherwise, a client that reconnects before a retry, or during a socket's
       // `send()`, could get the message twice.
@@ -422,6 +443,15 @@ export class Publisher implements LinkService {
   #resetAfterTurn(): void {
     this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
   }
+}
+
+/** Counts this node in `unknown` if its listeners have missed the message. */
+async function resultOf(
+  sent: Published | Promise<Published>,
+  heard: CallOutcome | Promise<CallOutcome>,
+): Promise<Published> {
+  const result = await sent;
+  return await heard === "called" ? result : { ...result, unknown: 1 };
 }
 
 function refusal(code: "not-running" | "aborted" | "too-large", why: string): FlotillaError {

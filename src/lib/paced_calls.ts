@@ -1,0 +1,107 @@
+import type { Clock } from "./clock.ts";
+import { Deque } from "./deque.ts";
+import { NameMap } from "./name_map.ts";
+import { type Job, PacedJobs } from "./paced_jobs.ts";
+
+/** How long the calls may take in one turn of the event loop, in ms. */
+const TURN_MS = 100;
+/** The memory for all waiting calls, in bytes. A single group can use half of it: see `#hasRoom()`. */
+const BYTES_MAX = 67_108_864;
+/** The memory that a waiting call takes in addition to its payload. */
+const CALL_BYTES = 2_048;
+
+/** `full` means that there was no memory for the call to wait. `late` means that its deadline passed while it waited. */
+export type CallOutcome = "called" | "full" | "late" | "stopped";
+
+export interface Call {
+  /** Must not throw. */
+  readonly run: () => void;
+  /** The size of the payload that `run` keeps in memory. */
+  readonly bytes: number;
+  /** In `Clock.now()` milliseconds. */
+  readonly deadline: number;
+}
+
+interface Group {
+  readonly waiting: Deque<{ readonly call: Call; readonly resolve: (outcome: CallOutcome) => void }>;
+  bytes: number;
+}
+
+/**
+ * Spreads bursts of calls to the application's code over several turns of the event loop. Otherwise, a short burst of
+ * messages for a slow listener could block the node until its peers declare it down.
+ *
+ * The calls of one group run in order. The groups take turns, so a burst in one group hardly delays the others.
+ */
+export class PacedCalls {
+  readonly #clock: Pick<Clock, "now" | "timer">;
+  readonly #jobs: PacedJobs;
+  /** The groups that have a `#serve()` job. */
+  readonly #groups = new NameMap<Group>();
+  #bytes = 0;
+
+  constructor(clock: Pick<Clock, "now" | "timer">) {
+    this.#clock = clock;
+    this.#jobs = new PacedJobs(clock, TURN_MS);
+  }
+
+  /** Runs `call` at once if this turn has time left. Returns a promise if the call has to wait. */
+  add(groupName: string, call: Call): CallOutcome | Promise<CallOutcome> {
+    if (this.#jobs.hasBudget) {
+      this.#jobs.deduct(this.#timeOf(call));
+      return "called";
+    }
+    const existing = this.#groups.get(groupName);
+    const group = existing ?? { waiting: new Deque(), bytes: 0 };
+    if (!this.#hasRoom(group)) return "full";
+    const { promise, resolve } = Promise.withResolvers<CallOutcome>();
+    group.waiting.pushBack({ call, resolve });
+    this.#count(group, call.bytes + CALL_BYTES);
+    if (existing === undefined) {
+      this.#groups.set(groupName, group);
+      this.#jobs.run(this.#serve(groupName, group));
+    }
+    return promise;
+  }
+
+  /** Drops the calls that are waiting now. */
+  stop(): void {
+    for (const group of this.#groups.values()) {
+      while (group.waiting.size > 0) this.#finishFirst(group, "stopped");
+    }
+  }
+
+  *#serve(name: string, group: Group): Job {
+    for (let first = group.waiting.front(); first !== undefined; first = group.waiting.front()) {
+      const isLate = this.#clock.now() >= first.call.deadline;
+      this.#finishFirst(group, isLate ? "late" : "called");
+      if (!isLate) yield this.#timeOf(first.call);
+    }
+    this.#groups.delete(name);
+  }
+
+  /** Removes the oldest waiting call of a group, and resolves its promise. */
+  #finishFirst(group: Group, outcome: CallOutcome): void {
+    const first = group.waiting.popFront();
+    if (first === undefined) return;
+    this.#count(group, -first.call.bytes - CALL_BYTES);
+    first.resolve(outcome);
+  }
+
+  /** A group may grow only while it uses less memory than is free. So a full group leaves room for the others. */
+  #hasRoom(group: Group): boolean {
+    return group.bytes < BYTES_MAX - this.#bytes;
+  }
+
+  #count(group: Group, bytes: number): void {
+    group.bytes += bytes;
+    this.#bytes += bytes;
+  }
+
+  /** Runs a call, and returns how long it took. */
+  #timeOf({ run }: Call): number {
+    const startedAt = this.#clock.now();
+    run();
+    return this.#clock.now() - startedAt;
+  }
+}

@@ -1,0 +1,142 @@
+/** Bursts of publications and requests for application code that is slow. Runs in virtual time. */
+import { describe, expect, test } from "bun:test";
+import { codeOf } from "../support/code_of.ts";
+import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
+
+/** Records the calls of a listener or handler, and makes each of them take 10 ms on its node's clock. */
+class SlowCode {
+  readonly calls: string[] = [];
+  /** The number of calls in each turn of the event loop. */
+  readonly turns: number[] = [];
+  readonly #node: SimClusterNode;
+  #turnCalls = 0;
+
+  constructor(node: SimClusterNode) {
+    this.#node = node;
+    const now = node.clock.now.bind(node.clock);
+    node.clock.now = () => now() + 10 * this.calls.length;
+  }
+
+  readonly run = (data: string | Uint8Array): void => {
+    this.calls.push(typeof data === "string" ? data : "bytes");
+    if (this.#turnCalls++ > 0) return;
+    this.#node.clock.timer(0, () => {
+      this.turns.push(this.#turnCalls);
+      this.#turnCalls = 0;
+    });
+  };
+}
+
+/** Starts two nodes. Node `b` runs the slow code for the channel `slow` and for requests named `slow`. */
+async function world() {
+  const sim = new SimCluster(5);
+  const [a, b] = [await sim.node("a"), await sim.node("b")];
+  const slow = new SlowCode(b);
+  b.cluster.channel("slow").on("message", slow.run);
+  b.cluster.onNodeRequest("slow", slow.run);
+  await sim.clock.advance(6_000);
+  return { sim, a, b, slow, [Symbol.asyncDispose]: () => sim.stop() };
+}
+
+const numbers = (length: number): string[] => Array.from({ length }, (_, index) => String(index));
+
+describe("a slow `message` listener", () => {
+  test.each(["a", "b"] as const)("gets a burst from node %s in order, over several turns", async (from) => {
+    await using it = await world();
+    const room = it[from].cluster.channel("slow");
+    const results = await it.sim.settle(Promise.all(numbers(50).map((each) => room.publish(each))));
+    expect(it.slow.calls).toEqual(numbers(50));
+    expect(results.filter(({ unknown }) => unknown > 0)).toEqual([]);
+    await it.sim.clock.advance(1);
+    expect(it.slow.turns).toEqual([10, 10, 10, 10, 10]);
+  });
+
+  test("does not delay the connections of its channel, or the listeners of other channels", async () => {
+    await using it = await world();
+    const { sim, b, slow } = it;
+    const ann = b.connect("ann");
+    await sim.settle(b.cluster.channel("slow").add("ann"));
+    let seen: number[] = [];
+    b.cluster.channel("other").on("message", () => seen = [slow.calls.length, ann.received.length]);
+    const burst = numbers(50).map((each) => b.cluster.channel("slow").publish(each));
+    await sim.settle(Promise.all([...burst, b.cluster.channel("other").publish("")]));
+    expect(seen).toEqual([11, 50]);
+  });
+
+  test("slows down a loop that awaits its publications, and misses none of them", async () => {
+    await using it = await world();
+    const loop = async (): Promise<void> => {
+      for (const each of numbers(50)) {
+        await it.b.cluster.channel("slow").publish(each);
+        expect(it.slow.calls.at(-1)).toBe(each);
+      }
+    };
+    await it.sim.settle(loop());
+  });
+
+  test("misses the publications that time out while they wait, and these report unknown", async () => {
+    await using it = await world();
+    const room = it.a.cluster.channel("slow");
+    const burst = numbers(50).map((each) => room.publish(each, { timeoutMs: 250 }));
+    const results = await it.sim.settle(Promise.all(burst));
+    // Ten calls run at once. Only then does the node read the other publications, and their 250 ms begin.
+    expect(it.slow.calls).toEqual(numbers(10 + 25));
+    expect(results.map(({ unknown }) => unknown).join("")).toBe("0".repeat(35) + "1".repeat(15));
+  });
+
+  test("misses what exceeds 32 MiB of waiting messages, and leaves memory for other channels", async () => {
+    await using it = await world();
+    const { sim, b, slow } = it;
+    b.cluster.channel("other").on("message", slow.run);
+    const burst = numbers(60).map(() => b.cluster.channel("slow").publish(new Uint8Array(1_048_576)));
+    const results = await sim.settle(Promise.all([...burst, b.cluster.channel("other").publish("other")]));
+    expect(results.map(({ unknown }) => unknown).join("")).toBe("0".repeat(10 + 32) + "1".repeat(18) + "0");
+    expect(slow.calls).toHaveLength(10 + 32 + 1);
+  });
+
+  test("is not called after its node has shut down, and the publisher learns what it has missed", async () => {
+    await using it = await world();
+    const { sim, a, b, slow } = it;
+    b.cluster.channel("slow").on(
+      "message",
+      (data) => void (data === "5" && b.cluster.shutdown({ force: true })),
+    );
+    const results = await sim.settle(
+      Promise.all(numbers(90).map((each) => a.cluster.channel("slow").publish(each))),
+    );
+    await sim.clock.advance(1_000);
+    expect(slow.calls.length).toBeLessThan(90);
+    expect(results.filter(({ unknown }) => unknown === 0)).toHaveLength(slow.calls.length);
+  });
+});
+
+describe("a slow handler of node requests", () => {
+  test("gets a burst in order, over several turns", async () => {
+    await using it = await world();
+    await it.sim.settle(Promise.all(numbers(50).map((each) => it.a.cluster.requestNode("b", "slow", each))));
+    expect(it.slow.calls).toEqual(numbers(50));
+    expect(it.slow.turns).toEqual([10, 10, 10, 10, 10]);
+  });
+
+  test("is not called for requests that time out while they wait", async () => {
+    await using it = await world();
+    const burst = numbers(50).map((each) =>
+      codeOf(it.a.cluster.requestNode("b", "slow", each, { timeoutMs: 250 }))
+    );
+    const codes = await it.sim.settle(Promise.all(burst));
+    expect(it.slow.calls).toEqual(numbers(10 + 25));
+    expect(codes.slice(35)).toEqual(numbers(15).map(() => "timeout"));
+  });
+
+  test("is not called after its node has shut down, and the callers get node-lost", async () => {
+    await using it = await world();
+    const { sim, a, b, slow } = it;
+    b.cluster.onNodeRequest("stop", () => void b.cluster.shutdown({ force: true }));
+    const stop = codeOf(a.cluster.requestNode("b", "stop", ""));
+    const burst = numbers(90).map((each) => codeOf(a.cluster.requestNode("b", "slow", each)));
+    const codes = await sim.settle(Promise.all([stop, ...burst]));
+    await sim.clock.advance(1_000);
+    expect(slow.calls.length).toBeLessThan(90);
+    expect(codes.at(-1)).toBe("node-lost");
+  });
+});
