@@ -99,8 +99,9 @@ attach(cluster, server, {
 
   // Handles a request to send a private message. Every open tab of the sender and the recipient receives it.
   async onRequest(_connectionId, data, _cluster, { userId: from = "" }) {
-    const { to, text } = JSON.parse(String(data));
-    if (typeof text !== "string" || to === from) return "refused";
+    // The request is "NAME TEXT". It is not JSON, because crafted JSON can block a server: see SECURITY.md.
+    const [, to, text] = /^(\w{1,20}) (.*)$/s.exec(String(data)) ?? [];
+    if (to === undefined || to === from) return "refused";
     const message = JSON.stringify({ from, to, text });
     const { connections, unknown } = await cluster.user(to).publish(message);
     if (connections === 0) return unknown === 0 ? `${to} is not here` : `the server of ${to} does not answer`;

@@ -83,12 +83,12 @@ describe.skipIf(withoutBrowser)("the chat in examples/chat.ts", () => {
   }, PATIENCE_MS);
 
   test(
-    "the server refuses a private message that is not text, or that is addressed to its sender",
+    "the server refuses a private message that is JSON, or that is addressed to its sender",
     async () => {
       const replies = await bob.page.evaluate(`import("/client.js").then(async ({ connect }) => {
       const client = await connect("ws://" + location.host + "/ws");
-      const messages = [{ to: "ann", text: { toString: 1 } }, { to: "bob", text: "me" }];
-      return Promise.all(messages.map((each) => client.request(JSON.stringify(each))))
+      const messages = [JSON.stringify({ to: "ann", text: "hi" }), "bob me"];
+      return Promise.all(messages.map((each) => client.request(each)))
         .finally(() => client.close());
     })`);
       expect(replies).toEqual(["refused", "refused"]);
