@@ -39,6 +39,11 @@ export class Requests<Answer> {
     return this.#deadlines.size;
   }
 
+  /** Whether `ask()` would reject with `backpressure`. */
+  isFull(session: Target): boolean {
+    return this.#requestsOn(session).size >= this.#inFlightMax;
+  }
+
   /**
    * Allocates a request number, passes it to `send`, and resolves with the peer's answer. `action` completes
    * "cannot …" in error messages. Rejects with `timeout` after `timeoutMs` milliseconds, `aborted` when
@@ -60,7 +65,7 @@ export class Requests<Answer> {
       if (signal?.aborted === true) return fail("aborted", "the caller's signal has fired");
       if (!session.live) return fail("node-lost", "the session has ended");
       const requests = this.#requestsOn(session);
-      if (requests.size >= this.#inFlightMax) {
+      if (this.isFull(session)) {
         return fail("backpressure", `${requests.size} requests to this node are in flight`);
       }
       const number = ++this.#lastNumber;

@@ -53,7 +53,7 @@ export const EVERYONE = "";
 /** The longest name of an audience, in bytes of UTF-8. */
 const AUDIENCE_BYTES_MAX = 512;
 const HEAD_BYTES_MAX = 2_048;
-/** The maximum number of unanswered publications per node. Further ones are not sent to that node. */
+/** The maximum number of unanswered publications per node. Further ones are sent without waiting for an answer. */
 const UNANSWERED_MAX = 10_000;
 /**
  * Once this many copies have gone to outboxes in one turn of the event loop, further publications wait. Otherwise, a
@@ -262,8 +262,7 @@ export class Publisher implements LinkService {
   ): Promise<Published> {
     const peer = this.#peers.get(nodeId);
     if (peer === undefined) return UNCONFIRMED;
-    // Publications to a suspected node use request number 0. It matches no pending request, so the node's
-    // answer is ignored.
+    // A publication that does not wait for an answer has the number 0, which matches no pending request.
     const send = (number = 0): void => {
       this.#writer.byte(text ? 1 : 0);
       this.#writer.varint(number);
@@ -274,7 +273,7 @@ export class Publisher implements LinkService {
       const frame = { head: this.#writer.take(), payload };
       if (!peer.send(frame)) this.#answers.answered(peer.session, number, UNCONFIRMED);
     };
-    if (this.#suspects.has(peer.session)) {
+    if (this.#suspects.has(peer.session) || this.#answers.isFull(peer.session)) {
       send();
       return UNCONFIRMED;
     }

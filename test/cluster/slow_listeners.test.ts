@@ -63,6 +63,18 @@ describe("a slow `message` listener", () => {
     expect(seen).toEqual([11, 50]);
   });
 
+  test("does not make other channels lose publications while 10,000 of its own are unanswered", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const ann = b.connect("ann");
+    await sim.settle(b.cluster.channel("other").add("ann"));
+    const burst = numbers(10_000).map((each) => a.cluster.channel("slow").publish(each, { timeoutMs: 100 }));
+    const other = a.cluster.channel("other").publish("hi");
+    await sim.settle(Promise.all(burst));
+    await sim.clock.advance(1_000);
+    expect([await other, ann.received]).toEqual([{ connections: 0, unknown: 1 }, ["hi"]]);
+  });
+
   test("slows down a loop that awaits its publications, and misses none of them", async () => {
     await using it = await world();
     const loop = async (): Promise<void> => {
