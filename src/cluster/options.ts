@@ -139,7 +139,7 @@ export interface ClusterOptions {
   readonly pingIntervalMs?: number | undefined;
   /**
    * Milliseconds of silence after which another node counts as down; at least 3 * `pingIntervalMs`. Default
-   * 5,000.
+   * 5,000. If this node is itself blocked for more than `pingIntervalMs`, most of that time does not count.
    */
   readonly peerTimeoutMs?: number | undefined;
   /**

@@ -281,7 +281,7 @@ export class ClusterLinks implements Links {
     const now = this.#node.clock.now();
     // A paused process reads no packets, so the pause must not count towards the peers' idle timeouts.
     if (this.#node.wasPaused(this.#tickedAt, now)) {
-      for (const peer of this.#peers.values()) peer.restartTimeout(now);
+      for (const peer of this.#peers.values()) peer.extendTimeout(now - this.#node.nextTickAt, now);
     }
     for (const peer of [...this.#peers.values()]) {
       if (peer.isForgotten(now)) this.#forget(peer);

@@ -314,9 +314,12 @@ export class PeerLink implements HandshakeLink, SessionLink {
     return Math.max(1, this.#lastHeardAt + this.#node.options.peerTimeoutMs - now);
   }
 
-  /** Restarts the session's idle timeout. Called after this process was paused and could not read packets. */
-  restartTimeout(now: number): void {
-    this.#lastHeardAt = now;
+  /**
+   * Extends the session's idle timeout after this process was paused. The silence before the pause still counts.
+   * Otherwise, a node that pauses every few seconds would never declare a peer down.
+   */
+  extendTimeout(pausedMs: number, now: number): void {
+    this.#lastHeardAt = Math.min(this.#lastHeardAt + pausedMs, now);
   }
 
   /**

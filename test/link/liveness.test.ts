@@ -66,6 +66,21 @@ describe("the detection of lost peers", () => {
     await sim.stop();
   });
 
+  test("a node that pauses again and again still declares a silent peer down", async () => {
+    const sim = new SimLinks(4);
+    const [a, b, c] = [sim.node("a"), sim.node("b"), sim.node("c")];
+    await sim.meet(a, b, c);
+    sim.hub.block("c", "a");
+    for (let pauses = 0; pauses < 3; pauses++) {
+      await sim.clock.advance(2_000);
+      a.clock.pause();
+      await sim.clock.advance(2_000);
+      a.clock.resume();
+    }
+    expect([a.count("down", "b"), a.count("down", "c")]).toEqual([0, 1]);
+    await sim.stop();
+  });
+
   test.each([4_000, 3_600_000])(
     "a pause of the process for %d ms does not count as latency",
     async (pauseMs) => {
