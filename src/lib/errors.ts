@@ -64,7 +64,8 @@ const ERROR_CODES: Readonly<Record<ErrorCode, true>> = {
  * unknown codes.
  */
 export function knownErrorCode(code: string): ErrorCode {
-  return Object.hasOwn(ERROR_CODES, code) ? code as ErrorCode : "node-lost";
+  // A property lookup would add `code` to Bun's table of strings, which clients could fill with colliding codes.
+  return Object.keys(ERROR_CODES).includes(code) ? code as ErrorCode : "node-lost";
 }
 
 /** The class of all errors that the library throws or rejects with on purpose. */

@@ -206,6 +206,21 @@ describe("a client", () => {
     expect(["malformed", "invalid-option"]).toContain(await codeOf(channels.answer(frame)));
   });
 
+  test("a node does not use a client's error code as a property key, because keys can collide too", async () => {
+    const sim = new SimCluster(3);
+    const client = openClient((await sim.node("a")).cluster, "eve", { isSdk: true, handlers: {} });
+    const { hasOwn } = Object;
+    const keys: PropertyKey[] = [];
+    try {
+      Object.hasOwn = (object, key) => (keys.push(key), hasOwn(object, key));
+      client.message(encodeReply(1, new FlotillaError("chosen" as "timeout", "")));
+    } finally {
+      Object.hasOwn = hasOwn;
+    }
+    expect(keys).not.toContain("chosen");
+    await sim.stop();
+  });
+
   test("a node does not pass the frames of a client to JSON.parse(), where strings could collide", async () => {
     const sim = new SimCluster(3);
     const { cluster } = await sim.node("a");
