@@ -26,6 +26,11 @@ const CLOCK_CHECK_MS = 60_000;
  * refusal.
  */
 export const SAVED_RENEWALS_MAX = 16;
+/**
+ * The maximum number of parameters in a renewal and the handshake's URL together. Unlike the limit for a handshake,
+ * it includes `channel`, because `newConnectionsPerSecond` does not limit renewals.
+ */
+const RENEWAL_PARAMETERS_MAX = 400;
 
 /** An admitted client's identity, and the data needed to renew its credentials. */
 export interface Authorization {
@@ -141,10 +146,11 @@ export class Expiry implements SocketEvents {
    * nothing changes, and the client may try again at the next renewal request.
    */
   async #renew(queryText: string): Promise<void> {
+    const { identity, url, headers, identify } = this.#authorization;
+    if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
     // `identify` would reject such a query too, but only after the slow parsing below.
     if (refusalOfUrl(`?${queryText}`) !== undefined) return;
     const query = new URLSearchParams(queryText);
-    const { identity, url, headers, identify } = this.#authorization;
     const renewed = new URL(url);
     // Builds the query in one step. Calling `searchParams.set()` for each parameter takes quadratic time.
     const replaced = new Set(query.keys());

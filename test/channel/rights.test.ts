@@ -502,7 +502,7 @@ describe("new credentials", () => {
     },
   );
 
-  test.each([["a&", 300], ["%ff&", 100]])(
+  test.each([["a&", 300], ["%ff&", 100], ["channel=a&", 500]])(
     "a renewal that repeats %s too often is ignored before it is parsed",
     async (part, count) => {
       await using it = await world(() => true);
