@@ -91,7 +91,7 @@ export class ClientRights {
   /** Must be called when the client's socket has closed. From then on, no rights are cached. */
   ended(): void {
     this.#hasEnded = true;
-    this.#trim();
+    this.#forgetAll();
   }
 
   /**
@@ -103,9 +103,7 @@ export class ClientRights {
     const earlier = this.#given;
     this.#identity = identity.original;
     this.#renewals++;
-    this.#rights.clear();
-    this.#bytes = 0;
-    this.#trim();
+    this.#forgetAll();
     this.#given = givenBy(identity);
     for (const channel of removed) {
       if (earlier.has(channel)) this.revoke(channel);
@@ -188,6 +186,12 @@ export class ClientRights {
   #forget(key: string): void {
     this.#bytes -= this.#rights.get(key)?.bytes ?? 0;
     this.#rights.delete(key);
+  }
+
+  #forgetAll(): void {
+    this.#rights.clear();
+    this.#bytes = 0;
+    this.#trim();
   }
 
   /** Counts the cached rights in the node's budget, and drops the oldest ones that do not fit. */
