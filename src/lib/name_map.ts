@@ -102,6 +102,6 @@ export class OrderedNameMap<Value> {
  * Returns a key whose hash a client cannot predict. A crafted run of characters makes Bun's hash ignore everything
  * before it and the next eight characters. So the secret part comes last, and is longer than eight characters.
  */
-function saltedKey(name: string): string {
+export function saltedKey(name: string): string {
   return name + String(hashOf(name, secretSeed())).padStart(SALT_LENGTH);
 }

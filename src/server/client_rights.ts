@@ -1,6 +1,6 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { OrderedNameMap } from "../lib/name_map.ts";
+import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
@@ -42,15 +42,15 @@ export class ClientRights {
   readonly #authorize: RouteOptions["authorize"];
   readonly #connectionId: string;
   #identity: Identity;
-  /** The client's cached rights, by action and channel, oldest first. */
-  readonly #rights = new OrderedNameMap<Right>();
+  /** The client's cached rights, by `keyOf()`, oldest first. */
+  readonly #rights = new Map<string, Right>();
   /** The total size of the cached rights. */
   #bytes = 0;
   /** The part of `#bytes` that is counted in the node's `rightsBudget`. */
   #budgetedBytes = 0;
   #hasEnded = false;
-  /** The waiting checks, by channel. They are kept apart from `#rights`, because that cache may evict them. */
-  readonly #waiting = new OrderedNameMap<WaitingChecks>();
+  /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
+  readonly #waiting = new Map<string, WaitingChecks>();
   /** How many times the client has sent new credentials. */
   #renewals = 0;
   /**
@@ -80,10 +80,11 @@ export class ClientRights {
   /** Revokes all rights in one channel. */
   revoke(channel: string): void {
     if (this.#given.has(channel)) this.#given.set(channel, undefined);
-    const waiting = this.#waiting.get(channel);
+    const salted = saltedKey(channel);
+    const waiting = this.#waiting.get(salted);
     if (waiting !== undefined) waiting.revocations++;
     for (const action of ["subscribe", "publish", "presence"] as const) {
-      this.#forget(keyOf(action, channel));
+      this.#forget(keyOf(action, salted));
     }
     this.#trim();
   }
@@ -121,7 +122,8 @@ export class ClientRights {
    */
   async check(action: Action, channel: string, onRefused?: OnRefused): Promise<Grant> {
     checkChannelName(channel);
-    const key = keyOf(action, channel);
+    const salted = saltedKey(channel);
+    const key = keyOf(action, salted);
     const deadline = this.#serving.clock.now() + DECISION_MS_MAX;
     const refuse = (error: unknown): never => {
       onRefused?.(error);
@@ -130,7 +132,7 @@ export class ClientRights {
     for (let staleAnswers = 0;;) {
       const given = action === "subscribe" ? this.#given.get(channel) : undefined;
       if (given !== undefined) return given;
-      const waiting = this.#startWaiting(channel);
+      const waiting = this.#startWaiting(salted);
       const { revocations } = waiting;
       const renewals = this.#renewals;
       const right = this.#rights.get(key) ?? { grant: this.#ask(action, channel), bytes: RIGHT_BYTES };
@@ -151,7 +153,7 @@ export class ClientRights {
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
         if (this.#renewals === renewals || hasCode(thrown, "handler-failed")) refuse(thrown);
       } finally {
-        if (--waiting.count === 0) this.#waiting.delete(channel);
+        if (--waiting.count === 0) this.#waiting.delete(salted);
       }
       // Concurrent checks share one call of `authorize`, and each of them counts its stale answer. If only the
       // calling check counted it, every further check would add `STALE_ANSWERS_MAX` calls.
@@ -168,9 +170,9 @@ export class ClientRights {
     }
   }
 
-  #startWaiting(channel: string): WaitingChecks {
-    const waiting = this.#waiting.get(channel) ?? { count: 0, revocations: 0 };
-    this.#waiting.set(channel, waiting);
+  #startWaiting(salted: string): WaitingChecks {
+    const waiting = this.#waiting.get(salted) ?? { count: 0, revocations: 0 };
+    this.#waiting.set(salted, waiting);
     waiting.count++;
     return waiting;
   }
@@ -200,8 +202,8 @@ export class ClientRights {
     rightsBudget.give(this.#budgetedBytes);
     const bytesMax = this.#hasEnded ? 0 : OWN_BYTES + Math.max(rightsBudget.bytesMax - rightsBudget.used, 0);
     while (this.#bytes > bytesMax || this.#rights.size > RIGHTS_MAX) {
-      const [oldest] = this.#rights;
-      this.#forget(oldest?.[0] as string);
+      const [oldest] = this.#rights.keys();
+      this.#forget(oldest as string);
     }
     this.#budgetedBytes = Math.max(this.#bytes - OWN_BYTES, 0);
     rightsBudget.add(this.#budgetedBytes);
@@ -305,6 +307,7 @@ function givenBy({ channels = {} }: IdentityCopy): Map<string, Grant> {
   return new Map(Object.entries(channels));
 }
 
-function keyOf(action: Action, channel: string): string {
-  return `${action} ${channel}`;
+/** `salted` is the `saltedKey()` of a channel's name. It is computed once for each check, because that is slow. */
+function keyOf(action: Action, salted: string): string {
+  return `${action} ${salted}`;
 }
