@@ -335,7 +335,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that was removed from a channel goes on publishing there",
     file: "src/server/client_rights.ts",
-    guard: "this.#forget(keyOf(action, channel));",
+    guard: "this.#forget(keyOf(action, salted));",
     instead: "",
     testFile: "test/channel/clients.test.ts",
     testName: "removing a client from a channel clears the client's cached permissions for that channel",
