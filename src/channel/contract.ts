@@ -148,9 +148,9 @@ export interface Channel {
    * Other nodes learn of the listener after a short delay, usually a few milliseconds. The listener may miss
    * messages that they publish before then.
    *
-   * In a burst, a node calls its listeners for about 100 ms at a time, and further messages wait. If a message is
-   * still waiting when its `timeoutMs` has passed, the listener misses it, and `publish` reports `unknown`. The node
-   * does not wait for a promise that the listener returns.
+   * In a burst, a node calls its listeners for about 100 ms at a time, and further messages wait. The listener
+   * misses a message if the queue is full, or if the message's `timeoutMs` passes there. `publish` then reports
+   * `unknown`. The node does not wait for a promise that the listener returns.
    */
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;
   /**

@@ -334,9 +334,9 @@ export interface Cluster {
    * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
-   * In a burst, a node calls its handlers for about 100 ms at a time. The further requests of each peer wait in
-   * order, and are dropped when they time out. Work that a handler does after an `await` is not limited in this way,
-   * so callers must then limit how many requests they have in flight.
+   * In a burst, a node calls its handlers for about 100 ms at a time. The further requests of each node wait in
+   * order, and are dropped when they time out. This does not cover the work after an `await`, or the copying of the
+   * bytes that an asynchronous handler returns. If these are costly, callers must limit their requests in flight.
    *
    * @example
    * ```ts

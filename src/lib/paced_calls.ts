@@ -5,6 +5,8 @@ import { type Job, PacedJobs } from "./paced_jobs.ts";
 
 /** How long the calls may take in one turn of the event loop, in ms. */
 const TURN_MS = 100;
+/** How much time each group gets in one round, in ms. A group that has used more skips the next rounds. */
+const ROUND_MS = 5;
 /** The memory for all waiting calls, in bytes. A single group can use half of it: see `#hasRoom()`. */
 const BYTES_MAX = 67_108_864;
 /** The memory that a waiting call takes in addition to its payload. */
@@ -31,7 +33,7 @@ interface Group {
  * Spreads bursts of calls to the application's code over several turns of the event loop. Otherwise, a short burst of
  * messages for a slow listener could block the node until its peers declare it down.
  *
- * The calls of one group run in order. The groups take turns, so a burst in one group hardly delays the others.
+ * The calls of one group run in order. The groups get equal shares of the time, so a slow group cannot starve the others.
  */
 export class PacedCalls {
   readonly #clock: Pick<Clock, "now" | "timer">;
@@ -47,11 +49,11 @@ export class PacedCalls {
 
   /** Runs `call` at once if this turn has time left. Returns a promise if the call has to wait. */
   add(groupName: string, call: Call): CallOutcome | Promise<CallOutcome> {
-    if (this.#jobs.hasBudget) {
+    const existing = this.#groups.get(groupName);
+    if (existing === undefined && this.#jobs.hasBudget) {
       this.#jobs.deduct(this.#timeOf(call));
       return "called";
     }
-    const existing = this.#groups.get(groupName);
     const group = existing ?? { waiting: new Deque(), bytes: 0 };
     if (!this.#hasRoom(group)) return "full";
     const { promise, resolve } = Promise.withResolvers<CallOutcome>();
@@ -59,7 +61,8 @@ export class PacedCalls {
     this.#count(group, call.bytes + CALL_BYTES);
     if (existing === undefined) {
       this.#groups.set(groupName, group);
-      this.#jobs.run(this.#serve(groupName, group));
+      // Starts in a microtask. If a call has added this one, other calls must not run in the middle of it.
+      queueMicrotask(() => this.#jobs.run(this.#serve(groupName, group)));
     }
     return promise;
   }
@@ -72,12 +75,21 @@ export class PacedCalls {
   }
 
   *#serve(name: string, group: Group): Job {
-    for (let first = group.waiting.front(); first !== undefined; first = group.waiting.front()) {
-      const isLate = this.#clock.now() >= first.call.deadline;
-      this.#finishFirst(group, isLate ? "late" : "called");
-      if (!isLate) yield this.#timeOf(first.call);
+    for (let debtMs = 0; group.waiting.size > 0;) {
+      let spentMs = 0;
+      while (debtMs + spentMs < ROUND_MS && group.waiting.size > 0) spentMs += this.#runFirst(group);
+      debtMs = Math.max(debtMs + spentMs - ROUND_MS, 0);
+      yield spentMs;
     }
     this.#groups.delete(name);
+  }
+
+  /** Runs the oldest waiting call of a group, unless it is late. Returns how long it took. */
+  #runFirst(group: Group): number {
+    const call = group.waiting.front()?.call;
+    const isLate = call === undefined || this.#clock.now() >= call.deadline;
+    this.#finishFirst(group, isLate ? "late" : "called");
+    return isLate ? 0 : this.#timeOf(call);
   }
 
   /** Removes the oldest waiting call of a group, and resolves its promise. */

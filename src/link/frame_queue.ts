@@ -42,6 +42,12 @@ export class FrameQueue {
     return true;
   }
 
+  /** Returns the size of the longest frame for which `group` has room, in bytes. */
+  roomOf(group: string): number {
+    const budget = this.#budgets.get(group);
+    return budget === undefined ? Infinity : budget.bytesMax - budget.used - FRAME_OVERHEAD_BYTES;
+  }
+
   /** Sends the queued frames. Must be called when the lane has room again. */
   writable(): void {
     for (const frame of this.#queue.keys()) {

@@ -19,7 +19,7 @@ import { describeThrown, FlotillaError, knownErrorCode, shown } from "../lib/err
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { isLonger, utf8Length } from "../lib/utf8_length.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -68,7 +68,7 @@ export interface NodeRequestsContext {
   readonly logger: Logger;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "waitingBytesMax">;
   readonly joined: Joined;
-  /** Paces the handlers of peers' requests. If omitted, they are called at once. */
+  /** Paces the handlers. If omitted, they are called at once. */
   readonly calls?: PacedCalls;
 }
 
@@ -78,12 +78,6 @@ interface Question {
   readonly data: string | Bytes;
   timeoutMs: number;
   readonly signal: AbortSignal | undefined;
-}
-
-/** A peer's request. */
-interface Incoming extends Omit<Question, "signal"> {
-  readonly session: Session;
-  readonly number: number;
 }
 
 interface RequestPeer {
@@ -278,21 +272,8 @@ export class NodeRequests implements LinkService {
     const data = isText ? asText(payload, "the text of a request") : new Uint8Array(payload);
     if (!isRequest) return this.#replies.answered(session, number, data);
     if (!this.#handlers.has(topic)) return this.#refuse(session, number, topic);
-    this.#handleInTurn({ session, number, topic, data, timeoutMs }, payload.byteLength);
-  }
-
-  #handleInTurn({ session, number, topic, data, timeoutMs }: Incoming, bytes: number): void {
-    const { calls, clock, links } = this.#context;
-    const reply = (reply: string | Bytes | FlotillaError): void => this.#reply(session, number, topic, reply);
-    const run = (): void => void this.#answer(topic, data, session.nodeId).then(reply);
-    const report = (outcome: CallOutcome): void => {
-      if (outcome !== "called") reply(notHandled(links.nodeId, outcome));
-    };
-    if (this.#stopped) return report("stopped");
-    if (calls === undefined || this.#isolated.has(topic)) return run();
-    const outcome = calls.add(session.nodeId, { run, bytes, deadline: clock.now() + timeoutMs });
-    if (outcome instanceof Promise) void outcome.then(report);
-    else report(outcome);
+    const question = { topic, data, timeoutMs };
+    this.#handleInTurn(question, session.nodeId, (reply) => this.#reply(session, number, topic, reply));
   }
 
   writable(session: Session, lane: Lane): void {
@@ -339,11 +320,32 @@ export class NodeRequests implements LinkService {
     // other nodes.
     const copy = typeof data === "string" ? data : new Uint8Array(data);
     const send = (number: number): void => {
-      void this.#answer(topic, copy, this.#context.links.nodeId).then((reply) =>
-        this.#replies.answered(self, number, reply)
+      const question = { topic, data: copy, timeoutMs };
+      this.#handleInTurn(
+        question,
+        this.#context.links.nodeId,
+        (reply) => this.#replies.answered(self, number, reply),
       );
     };
     return this.#replies.ask(self, "get a reply from this node", send, timeoutMs, signal);
+  }
+
+  /** Passes a request of node `nodeId` to its handler, in a turn that has time left, and then calls `reply`. */
+  #handleInTurn(
+    { topic, data, timeoutMs }: Omit<Question, "signal">,
+    nodeId: string,
+    reply: (reply: string | Bytes | FlotillaError) => void,
+  ): void {
+    const { calls, clock, links } = this.#context;
+    const run = (): void => void this.#answer(topic, data, nodeId).then(reply);
+    const report = (outcome: CallOutcome): void => {
+      if (outcome !== "called") reply(notHandled(links.nodeId, outcome));
+    };
+    if (this.#stopped) return report("stopped");
+    if (calls === undefined || this.#isolated.has(topic)) return run();
+    const outcome = calls.add(nodeId, { run, bytes: data.length, deadline: clock.now() + timeoutMs });
+    if (outcome instanceof Promise) void outcome.then(report);
+    else report(outcome);
   }
 
   /** Calls the handler of `topic`. Never rejects. */
@@ -363,19 +365,30 @@ export class NodeRequests implements LinkService {
   #reply(session: Session, number: number, topic: string, reply: string | Bytes | FlotillaError): void {
     const peer = this.#peers.get(session.nodeId);
     if (peer?.queue.session !== session) return;
-    const form = typeof reply === "string" ? FORM.replyText : FORM.replyBytes;
-    const error = reply instanceof FlotillaError ? reply : sendOrExplain(
-      peer.queue,
-      this.#frame(form, number, reply),
-      this.#context.links.nodeId,
-      this.#groupOf("reply", topic),
-    );
+    const error = reply instanceof FlotillaError ? reply : this.#sendReply(peer.queue, number, topic, reply);
     if (error === undefined) return;
     this.#writer.byte(FORM.error);
     this.#writer.varint(number);
     this.#writer.text(error.code);
     this.#writer.text(error.message);
     session.send(CONTROL, this.#context.port, this.#writer.take());
+  }
+
+  /** Queues a reply. On failure, returns the error to report to the requester. */
+  #sendReply(
+    queue: FrameQueue,
+    number: number,
+    topic: string,
+    reply: string | Bytes,
+  ): FlotillaError | undefined {
+    const { nodeId } = this.#context.links;
+    const group = this.#groupOf("reply", topic);
+    // Checks for room first, because encoding thousands of long texts in vain would block this node.
+    if (isLonger(reply, queue.roomOf(group)) && reply.length <= queue.session.frameBytesMax) {
+      return queueFull(nodeId);
+    }
+    const form = typeof reply === "string" ? FORM.replyText : FORM.replyBytes;
+    return sendOrExplain(queue, this.#frame(form, number, reply), nodeId, group);
   }
 
   /** Tells a peer that this node has no handler for the topic of its request. */
@@ -428,7 +441,12 @@ function sendOrExplain(
       "too-large",
       `${action}: ${bytes} bytes exceed the frame size limit (${frameBytesMax})`,
     )
-    : new FlotillaError("backpressure", `${action}: too much data is waiting to be sent`);
+    : queueFull(nodeId);
+}
+
+function queueFull(nodeId: string): FlotillaError {
+  const problem = "too much data is waiting to be sent";
+  return new FlotillaError("backpressure", `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
 }
 
 function noHandler(nodeId: string, topic: string): FlotillaError {

@@ -63,6 +63,16 @@ describe("a slow `message` listener", () => {
     expect(seen).toEqual([11, 50]);
   });
 
+  test("lets the fast listener of another channel catch up, even if that channel has more messages", async () => {
+    await using it = await world();
+    const { sim, b, slow } = it;
+    const slowCallsBefore = new Set<number>();
+    b.cluster.channel("other").on("message", () => void slowCallsBefore.add(slow.calls.length));
+    const burst = (name: string) => numbers(50).map((each) => b.cluster.channel(name).publish(each));
+    await sim.settle(Promise.all([...burst("slow"), ...burst("other")]));
+    expect([...slowCallsBefore]).toEqual([11]);
+  });
+
   test("does not make other channels lose publications while 10,000 of its own are unanswered", async () => {
     await using it = await world();
     const { sim, a, b } = it;
@@ -123,11 +133,44 @@ describe("a slow `message` listener", () => {
 });
 
 describe("a slow handler of node requests", () => {
-  test("gets a burst in order, over several turns", async () => {
+  test.each(["a", "b"] as const)("gets a burst from node %s in order, over several turns", async (from) => {
     await using it = await world();
-    await it.sim.settle(Promise.all(numbers(50).map((each) => it.a.cluster.requestNode("b", "slow", each))));
+    await it.sim.settle(
+      Promise.all(numbers(50).map((each) => it[from].cluster.requestNode("b", "slow", each))),
+    );
     expect(it.slow.calls).toEqual(numbers(50));
+    await it.sim.clock.advance(1);
     expect(it.slow.turns).toEqual([10, 10, 10, 10, 10]);
+  });
+
+  test("gets a request that a handler sends to its own node after the requests that are waiting", async () => {
+    await using it = await world();
+    const ask = (name: string, data: string) => it.b.cluster.requestNode("b", name, data);
+    it.b.cluster.onNodeRequest("relay", () => ask("slow", "relayed"));
+    const burst = numbers(15).map((each) => ask("slow", each));
+    await it.sim.settle(Promise.all([...burst, ask("relay", ""), ask("slow", "waiting")]));
+    expect(it.slow.calls.slice(-2)).toEqual(["waiting", "relayed"]);
+  });
+
+  test("does not make its node encode long replies for which the queue has no room", async () => {
+    await using it = await world();
+    const text = "é".repeat(250_000);
+    it.b.cluster.onNodeRequest("long", () => text);
+    const { encode } = TextEncoder.prototype;
+    let encoded = 0;
+    try {
+      TextEncoder.prototype.encode = function (input) {
+        if (input === text) encoded++;
+        return encode.call(this, input);
+      };
+      const burst = numbers(200).map(() => codeOf(it.a.cluster.requestNode("b", "long", "")));
+      const codes = await it.sim.settle(Promise.all(burst));
+      expect(codes.at(-1)).toBe("backpressure");
+      expect(encoded).toBeGreaterThan(0);
+      expect(encoded).toBe(codes.filter((code) => code !== "backpressure").length);
+    } finally {
+      TextEncoder.prototype.encode = encode;
+    }
   });
 
   test("is not called for requests that time out while they wait", async () => {
