@@ -17,6 +17,7 @@ import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
+import { NameMap } from "../lib/name_map.ts";
 import { checkObject } from "../lib/option_rules.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
@@ -127,7 +128,7 @@ export class Channels {
   readonly #listRequests: ChannelRequests;
   readonly #userCloser: UserCloser;
   /** The in-process listeners for channel messages, keyed by audience. */
-  readonly #listeners: Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>;
+  readonly #listeners = new NameMap<Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>>();
   readonly #presenceListeners: PresenceListeners;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
@@ -150,7 +151,6 @@ export class Channels {
     this.requestLoad = new RequestLoad(options, memory.bytesMax);
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#audiences = new Audiences(context, () => this.#reportMissed());
-    this.#listeners = new Emitter(logger);
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
@@ -609,11 +609,14 @@ export class Channels {
     }
     const audience = channelAudience(name);
     const call = listener as unknown as (data: string | Bytes, info: MessageInfo) => void;
-    const off = this.#listeners.on(audience, ({ data, info }) => call(data, info));
+    const emitter = this.#listeners.get(audience) ?? new Emitter(this.#context.logger);
+    this.#listeners.set(audience, emitter);
+    const off = emitter.on(audience, ({ data, info }) => call(data, info));
     const release = this.#audiences.listen(audience);
     return () => {
       off();
       release();
+      if (!this.#audiences.isHeard(audience)) this.#listeners.delete(audience);
     };
   }
 
@@ -627,10 +630,10 @@ export class Channels {
 
   /** See `PublisherContext.listenerCall`. */
   #listenerCall(audience: string, data: string | Bytes, head: Bytes): (() => void) | undefined {
-    if (!this.#audiences.isHeard(audience)) return undefined;
+    if (!this.#listeners.has(audience)) return undefined;
     const { info } = decodePublication(head);
     const message = { data: typeof data === "string" ? data : new Uint8Array(data), info };
-    return () => void this.#listeners.emit(audience, message);
+    return () => void this.#listeners.get(audience)?.emit(audience, message);
   }
 }
 

@@ -269,6 +269,7 @@ describe("a client", () => {
           const subscribe = request(TOPIC.subscribe, encodeSubscribe(channel, true));
           client.message(encodeRequest({ ...subscribe, sender, number }));
           b.cluster.channel(channel).on("join", () => {});
+          b.cluster.channel(channel).on("message", () => {});
         }
         return client;
       });
