@@ -334,9 +334,12 @@ export interface Cluster {
    * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
-   * In a burst, a node calls its handlers for about 100 ms at a time. The further requests of each node wait in
-   * order, and are dropped when they time out. This does not cover the work after an `await`, or the copying of the
-   * bytes that an asynchronous handler returns. If these are costly, callers must limit their requests in flight.
+   * In a burst, a node calls its handlers for 100 ms, and queues the further requests for later turns of the event
+   * loop. They are dropped when they time out. All callers share 64 MiB for this queue, and each request counts 512
+   * bytes more than its length. A caller gets `backpressure` if it already uses more than is free.
+   *
+   * The node cannot spread the work after an `await`, or the copying of long replies. If these are costly, callers
+   * must limit their requests in flight. Otherwise, a burst can block this node until it is declared down.
    *
    * @example
    * ```ts

@@ -3,14 +3,19 @@ import { Deque } from "./deque.ts";
 import { NameMap } from "./name_map.ts";
 import { type Job, PacedJobs } from "./paced_jobs.ts";
 
-/** How long the calls may take in one turn of the event loop, in ms. */
-const TURN_MS = 100;
+/** How long calls may run in one turn of the event loop before further ones have to wait, in ms. */
+const BURST_MS = 100;
+/**
+ * How long the waiting calls may run in each later turn, in ms. These turns must be short, because Node accepts only
+ * one TCP connection in each.
+ */
+const TURN_MS = 10;
 /** How much time each group gets in one round, in ms. A group that has used more skips the next rounds. */
 const ROUND_MS = 5;
 /** The memory for all waiting calls, in bytes. A single group can use half of it: see `#hasRoom()`. */
 const BYTES_MAX = 67_108_864;
-/** The memory that a waiting call takes in addition to its payload. */
-const CALL_BYTES = 2_048;
+/** How many bytes a waiting call counts in addition to its payload. */
+const CALL_BYTES = 512;
 
 /** `full` means that there was no memory for the call to wait. `late` means that its deadline passed while it waited. */
 export type CallOutcome = "called" | "full" | "late" | "stopped";
@@ -47,13 +52,13 @@ export class PacedCalls {
     this.#jobs = new PacedJobs(clock, TURN_MS);
   }
 
-  /** Runs `call` at once if this turn has time left. Returns a promise if the call has to wait. */
+  /** Runs `call` at once if no call is waiting and this turn has time left. Returns a promise if the call has to wait. */
   add(groupName: string, call: Call): CallOutcome | Promise<CallOutcome> {
-    const existing = this.#groups.get(groupName);
-    if (existing === undefined && this.#jobs.hasBudget) {
+    if (this.#bytes === 0 && this.#jobs.spent < BURST_MS) {
       this.#jobs.deduct(this.#timeOf(call));
       return "called";
     }
+    const existing = this.#groups.get(groupName);
     const group = existing ?? { waiting: new Deque(), bytes: 0 };
     if (!this.#hasRoom(group)) return "full";
     const { promise, resolve } = Promise.withResolvers<CallOutcome>();

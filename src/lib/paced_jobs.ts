@@ -26,7 +26,6 @@ export class PacedJobs {
   readonly #groups: Groups = new Map();
   /** Like `#groups`, for string keys, which clients may choose (channel names). Created on first use. */
   #namedGroups: Groups | undefined;
-  /** The cost of the steps in the current turn. */
   #spent = 0;
   /** How much `extend()` has added to the budget of the next turn. */
   #extra = 0;
@@ -72,9 +71,9 @@ export class PacedJobs {
     return this.call(() => ({ result: undefined, cost }), group);
   }
 
-  /** Whether a new job would start at once. */
-  get hasBudget(): boolean {
-    return this.#spent < this.#turnBudget && this.#jobs.size === 0;
+  /** The cost of the work in the current turn. */
+  get spent(): number {
+    return this.#spent;
   }
 
   /** Deducts the cost of finished work from this turn's budget. */

@@ -13,13 +13,13 @@
  * CONTROL lane, so they arrive in order.
  */
 import { replyOf } from "../client_protocol.ts";
-import { type Bytes, utf8 } from "../lib/bytes.ts";
+import { type Bytes, sharedUtf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { describeThrown, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
-import { isLonger, utf8Length } from "../lib/utf8_length.ts";
+import { utf8Length } from "../lib/utf8_length.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -384,7 +384,7 @@ export class NodeRequests implements LinkService {
     const { nodeId } = this.#context.links;
     const group = this.#groupOf("reply", topic);
     // Checks for room first, because encoding thousands of long texts in vain would block this node.
-    if (isLonger(reply, queue.roomOf(group)) && reply.length <= queue.session.frameBytesMax) {
+    if (reply.length > queue.roomOf(group) && reply.length <= queue.session.frameBytesMax) {
       return queueFull(nodeId);
     }
     const form = typeof reply === "string" ? FORM.replyText : FORM.replyBytes;
@@ -421,7 +421,7 @@ export class NodeRequests implements LinkService {
       this.#writer.varint(Math.ceil(request.timeoutMs));
       this.#writer.text(request.topic);
     }
-    return { head: this.#writer.take(), payload: typeof data === "string" ? utf8(data) : data };
+    return { head: this.#writer.take(), payload: typeof data === "string" ? sharedUtf8(data) : data };
   }
 }
 

@@ -48,7 +48,7 @@ describe("a slow `message` listener", () => {
     expect(it.slow.calls).toEqual(numbers(50));
     expect(results.filter(({ unknown }) => unknown > 0)).toEqual([]);
     await it.sim.clock.advance(1);
-    expect(it.slow.turns).toEqual([10, 10, 10, 10, 10]);
+    expect(it.slow.turns).toEqual([10, ...Array<number>(40).fill(1)]);
   });
 
   test("does not delay the connections of its channel, or the listeners of other channels", async () => {
@@ -140,7 +140,7 @@ describe("a slow handler of node requests", () => {
     );
     expect(it.slow.calls).toEqual(numbers(50));
     await it.sim.clock.advance(1);
-    expect(it.slow.turns).toEqual([10, 10, 10, 10, 10]);
+    expect(it.slow.turns).toEqual([10, ...Array<number>(40).fill(1)]);
   });
 
   test("gets a request that a handler sends to its own node after the requests that are waiting", async () => {
@@ -152,22 +152,25 @@ describe("a slow handler of node requests", () => {
     expect(it.slow.calls.slice(-2)).toEqual(["waiting", "relayed"]);
   });
 
-  test("does not make its node encode long replies for which the queue has no room", async () => {
+  test.each([
+    ["one text", ["é".repeat(250_000)]],
+    ["two texts", ["a".repeat(500_000), "b".repeat(500_000)]],
+  ])("does not make its node encode long replies for which the queue has no room (%s)", async (_, texts) => {
     await using it = await world();
-    const text = "é".repeat(250_000);
-    it.b.cluster.onNodeRequest("long", () => text);
+    let calls = 0;
+    it.b.cluster.onNodeRequest("long", () => texts[calls++ % texts.length]);
     const { encode } = TextEncoder.prototype;
     let encoded = 0;
     try {
       TextEncoder.prototype.encode = function (input) {
-        if (input === text) encoded++;
+        if (texts.includes(input ?? "")) encoded++;
         return encode.call(this, input);
       };
       const burst = numbers(200).map(() => codeOf(it.a.cluster.requestNode("b", "long", "")));
       const codes = await it.sim.settle(Promise.all(burst));
       expect(codes.at(-1)).toBe("backpressure");
       expect(encoded).toBeGreaterThan(0);
-      expect(encoded).toBe(codes.filter((code) => code !== "backpressure").length);
+      expect(encoded).toBeLessThanOrEqual(codes.filter((code) => code !== "backpressure").length);
     } finally {
       TextEncoder.prototype.encode = encode;
     }
