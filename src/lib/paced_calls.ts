@@ -46,6 +46,7 @@ export class PacedCalls {
   /** The groups that have a `#serve()` job. */
   readonly #groups = new NameMap<Group>();
   #bytes = 0;
+  #stopped = false;
 
   constructor(clock: Pick<Clock, "now" | "timer">) {
     this.#clock = clock;
@@ -58,6 +59,7 @@ export class PacedCalls {
       this.#jobs.deduct(this.#timeOf(call));
       return "called";
     }
+    if (this.#stopped) return "stopped";
     const existing = this.#groups.get(groupName);
     const group = existing ?? { waiting: new Deque(), bytes: 0 };
     if (!this.#hasRoom(group)) return "full";
@@ -72,8 +74,9 @@ export class PacedCalls {
     return promise;
   }
 
-  /** Drops the calls that are waiting now. */
+  /** Drops the waiting calls, and all later calls that would have to wait. */
   stop(): void {
+    this.#stopped = true;
     for (const group of this.#groups.values()) {
       while (group.waiting.size > 0) this.#finishFirst(group, "stopped");
     }
