@@ -148,9 +148,9 @@ export interface Channel {
    * Other nodes learn of the listener after a short delay, usually a few milliseconds. The listener may miss
    * messages that they publish before then.
    *
-   * In a burst, a node calls its listeners for 100 ms, and queues the further messages for later turns of the event
-   * loop. The listener misses a message if the queue is full, or if the message's deadline passes there. `publish`
-   * then reports `unknown`.
+   * If listeners run for 100 ms in one turn of the event loop, the node queues further messages for later turns. The
+   * listener misses a message if the queue is full, or if the message times out in the queue. `publish` then
+   * reports `unknown`.
    *
    * The node does not wait for a promise that the listener returns, so it cannot spread the work after an `await`.
    * Keep that work short: if a burst blocks this node for `peerTimeoutMs`, the other nodes declare it down.

@@ -334,9 +334,10 @@ export interface Cluster {
    * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
-   * In a burst, a node calls its handlers for 100 ms, and queues the further requests for later turns of the event
-   * loop. They are dropped when they time out. All callers share 64 MiB for this queue, and each request counts 512
-   * bytes more than its length. A caller gets `backpressure` if it already uses more than is free.
+   * If handlers run for 100 ms in one turn of the event loop, the node queues further requests for later turns,
+   * including its own. A request that times out in the queue is dropped. Each calling node may queue 32 MiB, and less
+   * if others have long queues too. Further requests fail with `backpressure`. A request counts as its length plus
+   * 1 KiB.
    *
    * The node cannot spread the work after an `await`, or the copying of long replies. If these are costly, callers
    * must limit their requests in flight. Otherwise, a burst can block this node until it is declared down.

@@ -1,4 +1,4 @@
-import type { Clock } from "./clock.ts";
+import type { Clock, Timer } from "./clock.ts";
 import { Deque } from "./deque.ts";
 import { NameMap } from "./name_map.ts";
 import { type Job, PacedJobs } from "./paced_jobs.ts";
@@ -6,16 +6,16 @@ import { type Job, PacedJobs } from "./paced_jobs.ts";
 /** How long calls may run in one turn of the event loop before further ones have to wait, in ms. */
 const BURST_MS = 100;
 /**
- * How long the waiting calls may run in each later turn, in ms. These turns must be short, because Node accepts only
- * one TCP connection in each.
+ * How long the waiting calls may run in each later turn, in ms: see also `#nextTurn()`. These turns must be short,
+ * because Node.js accepts only one TCP connection in each.
  */
 const TURN_MS = 10;
 /** How much time each group gets in one round, in ms. A group that has used more skips the next rounds. */
 const ROUND_MS = 5;
 /** The memory for all waiting calls, in bytes. A single group can use half of it: see `#hasRoom()`. */
 const BYTES_MAX = 67_108_864;
-/** How many bytes a waiting call counts in addition to its payload. */
-const CALL_BYTES = 512;
+/** The approximate memory that a waiting call takes in addition to its payload. */
+const CALL_BYTES = 1_024;
 
 /** `full` means that there was no memory for the call to wait. `late` means that its deadline passed while it waited. */
 export type CallOutcome = "called" | "full" | "late" | "stopped";
@@ -38,7 +38,8 @@ interface Group {
  * Spreads bursts of calls to the application's code over several turns of the event loop. Otherwise, a short burst of
  * messages for a slow listener could block the node until its peers declare it down.
  *
- * The calls of one group run in order. The groups get equal shares of the time, so a slow group cannot starve the others.
+ * The calls of one group run in order. The groups get equal shares of the time, so a slow group cannot starve the
+ * others.
  */
 export class PacedCalls {
   readonly #clock: Pick<Clock, "now" | "timer">;
@@ -50,7 +51,7 @@ export class PacedCalls {
 
   constructor(clock: Pick<Clock, "now" | "timer">) {
     this.#clock = clock;
-    this.#jobs = new PacedJobs(clock, TURN_MS);
+    this.#jobs = new PacedJobs({ timer: (delayMs, fire) => this.#nextTurn(delayMs, fire) }, TURN_MS);
   }
 
   /** Runs `call` at once if no call is waiting and this turn has time left. Returns a promise if the call has to wait. */
@@ -68,7 +69,7 @@ export class PacedCalls {
     this.#count(group, call.bytes + CALL_BYTES);
     if (existing === undefined) {
       this.#groups.set(groupName, group);
-      // Starts in a microtask. If a call has added this one, other calls must not run in the middle of it.
+      // Starts in a microtask, because a running call may call `add()`, and other calls must not interrupt it.
       queueMicrotask(() => this.#jobs.run(this.#serve(groupName, group)));
     }
     return promise;
@@ -80,6 +81,19 @@ export class PacedCalls {
     for (const group of this.#groups.values()) {
       while (group.waiting.size > 0) this.#finishFirst(group, "stopped");
     }
+  }
+
+  /**
+   * Sets the timer of `#jobs`. In a long turn, the waiting calls get as much time as the node's other work took, up to
+   * `BURST_MS`. With only `TURN_MS`, the listeners of a busy node might never catch up after a burst.
+   */
+  #nextTurn(delayMs: number, begin: () => void): Timer {
+    const setAt = this.#clock.now();
+    return this.#clock.timer(delayMs, () => {
+      const otherMs = this.#clock.now() - setAt - this.#jobs.spent;
+      this.#jobs.extend(Math.max(Math.min(otherMs, BURST_MS) - TURN_MS, 0));
+      begin();
+    });
   }
 
   *#serve(name: string, group: Group): Job {
