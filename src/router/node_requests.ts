@@ -15,7 +15,7 @@
 import { replyOf } from "../client_protocol.ts";
 import { type Bytes, sharedUtf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { describeThrown, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
+import { describeThrown, type ErrorCode, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
@@ -291,9 +291,7 @@ export class NodeRequests implements LinkService {
   ): Promise<string | Bytes | FlotillaError> {
     const action = `get a reply from node ${shown(nodeId)}`;
     const peer = this.#peers.get(nodeId);
-    if (peer === undefined) {
-      throw new FlotillaError("node-lost", `cannot ${action}: this node is not connected to it`);
-    }
+    if (peer === undefined) throw noReply(nodeId, "node-lost", "this node is not connected to it");
     const { queue, unhandled } = peer;
     if (unhandled.has(topic)) return noHandler(nodeId, topic);
     let frame: Frame | undefined;
@@ -339,7 +337,9 @@ export class NodeRequests implements LinkService {
     const { calls, clock, links } = this.#context;
     const run = (): void => void this.#answer(topic, data, nodeId).then(reply);
     const report = (outcome: CallOutcome): void => {
-      if (outcome !== "called") reply(notHandled(links.nodeId, outcome));
+      if (outcome === "called") return;
+      const [code, problem] = NOT_HANDLED[outcome];
+      reply(noReply(links.nodeId, code, problem));
     };
     if (this.#stopped) return report("stopped");
     if (calls === undefined || this.#isolated.has(topic)) return run();
@@ -435,28 +435,21 @@ function sendOrExplain(
   if (queue.send(frame, group)) return undefined;
   const bytes = frame.head.byteLength + frame.payload.byteLength;
   const { frameBytesMax } = queue.session;
-  const action = `cannot get a reply from node ${shown(nodeId)}`;
   return bytes > frameBytesMax
-    ? new FlotillaError(
-      "too-large",
-      `${action}: ${bytes} bytes exceed the frame size limit (${frameBytesMax})`,
-    )
+    ? noReply(nodeId, "too-large", `${bytes} bytes exceed the frame size limit (${frameBytesMax})`)
     : queueFull(nodeId);
 }
 
 function queueFull(nodeId: string): FlotillaError {
-  const problem = "too much data is waiting to be sent";
-  return new FlotillaError("backpressure", `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
+  return noReply(nodeId, "backpressure", "too much data is waiting to be sent");
 }
 
 function noHandler(nodeId: string, topic: string): FlotillaError {
-  const problem = `the node has no handler for ${shown(topic)}`;
-  return new FlotillaError("unsupported", `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
+  return noReply(nodeId, "unsupported", `the node has no handler for ${shown(topic)}`);
 }
 
-function notHandled(nodeId: string, outcome: keyof typeof NOT_HANDLED): FlotillaError {
-  const [code, why] = NOT_HANDLED[outcome];
-  return new FlotillaError(code, `cannot get a reply from node ${shown(nodeId)}: ${why}`);
+function noReply(nodeId: string, code: ErrorCode, problem: string): FlotillaError {
+  return new FlotillaError(code, `cannot get a reply from node ${shown(nodeId)}: ${problem}`);
 }
 
 function checkTopic(topic: unknown): void {
