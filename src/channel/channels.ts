@@ -628,7 +628,7 @@ export class Channels {
     throw new FlotillaError("unsupported", `cannot see who joins channel ${shown(name)}: ${rule}`);
   }
 
-  /** See `PublisherContext.listenerCall`. */
+  /** Returns a function that passes a message to the audience's listeners, or undefined if it has none. */
   #listenerCall(audience: string, data: string | Bytes, head: Bytes): (() => void) | undefined {
     if (!this.#listeners.has(audience)) return undefined;
     const { info } = decodePublication(head);

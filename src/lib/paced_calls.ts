@@ -44,7 +44,7 @@ interface Group {
 export class PacedCalls {
   readonly #clock: Pick<Clock, "now" | "timer">;
   readonly #jobs: PacedJobs;
-  /** The groups that have a `#serve()` job. */
+  /** The queues of waiting calls, by group name. An empty queue stays until its `#serve()` job has ended. */
   readonly #groups = new NameMap<Group>();
   #bytes = 0;
   #stopped = false;

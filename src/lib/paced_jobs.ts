@@ -71,7 +71,7 @@ export class PacedJobs {
     return this.call(() => ({ result: undefined, cost }), group);
   }
 
-  /** The cost of the work in the current turn. */
+  /** How much of the current turn's budget has been used. */
   get spent(): number {
     return this.#spent;
   }

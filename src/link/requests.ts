@@ -39,7 +39,7 @@ export class Requests<Answer> {
     return this.#deadlines.size;
   }
 
-  /** Whether `ask()` would reject with `backpressure`. */
+  /** Whether the session has reached the limit of requests in flight. */
   isFull(session: Target): boolean {
     return this.#requestsOn(session).size >= this.#inFlightMax;
   }

@@ -48,7 +48,7 @@ const REFUSED_TOPICS_MAX = 1_000;
 
 const FORM = { bytes: 0, text: 1, replyBytes: 2, replyText: 3, error: 4, refusal: 5, offer: 6 } as const;
 
-/** The error for a request whose handler was not called. */
+/** For each reason why a request can be dropped, the error code and message that the caller gets. */
 const NOT_HANDLED = {
   full: ["backpressure", "too many requests wait for its handlers; send fewer at once"],
   late: ["timeout", "the request waited too long behind earlier ones; send fewer at once"],
@@ -68,7 +68,7 @@ export interface NodeRequestsContext {
   readonly logger: Logger;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "waitingBytesMax">;
   readonly joined: Joined;
-  /** Paces the handlers. If omitted, they are called at once. */
+  /** Spreads a burst of handler calls over several turns of the event loop. If omitted, handlers run at once. */
   readonly calls?: PacedCalls;
 }
 
@@ -328,7 +328,7 @@ export class NodeRequests implements LinkService {
     return this.#replies.ask(self, "get a reply from this node", send, timeoutMs, signal);
   }
 
-  /** Passes a request of node `nodeId` to its handler, in a turn that has time left, and then calls `reply`. */
+  /** Handles a request from node `nodeId`, now or in a later turn. Calls `reply` with the result or the error. */
   #handleInTurn(
     { topic, data, timeoutMs }: Omit<Question, "signal">,
     nodeId: string,
@@ -383,7 +383,7 @@ export class NodeRequests implements LinkService {
   ): FlotillaError | undefined {
     const { nodeId } = this.#context.links;
     const group = this.#groupOf("reply", topic);
-    // Checks for room first, because encoding thousands of long texts in vain would block this node.
+    // Checks for room first, because encoding thousands of long replies only to drop them would block this node.
     if (reply.length > queue.roomOf(group) && reply.length <= queue.session.frameBytesMax) {
       return queueFull(nodeId);
     }

@@ -42,7 +42,7 @@ export class ClientRights {
   readonly #authorize: RouteOptions["authorize"];
   readonly #connectionId: string;
   #identity: Identity;
-  /** The client's cached rights, by `keyOf()`, oldest first. */
+  /** The client's cached rights, by action and salted channel name, oldest first. */
   readonly #rights = new Map<string, Right>();
   /** The total size of the cached rights. */
   #bytes = 0;
@@ -307,7 +307,7 @@ function givenBy({ channels = {} }: IdentityCopy): Map<string, Grant> {
   return new Map(Object.entries(channels));
 }
 
-/** `salted` is the `saltedKey()` of a channel's name. It is computed once for each check, because that is slow. */
+/** Returns the cache key of a right. The caller passes `saltedKey(channel)`, so that it hashes the name only once. */
 function keyOf(action: Action, salted: string): string {
   return `${action} ${salted}`;
 }

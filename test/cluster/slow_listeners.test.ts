@@ -1,4 +1,4 @@
-/** Bursts of publications and requests for application code that is slow. Runs in virtual time. */
+/** Tests how a node handles bursts if its listeners or request handlers are slow. Runs in virtual time. */
 import { describe, expect, test } from "bun:test";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
@@ -73,7 +73,7 @@ describe("a slow `message` listener", () => {
     expect([...slowCallsBefore]).toEqual([11]);
   });
 
-  test("does not make other channels lose publications while 10,000 of its own are unanswered", async () => {
+  test("does not cause message loss in another channel, even with 10,000 unanswered publications", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     const ann = b.connect("ann");
@@ -96,7 +96,7 @@ describe("a slow `message` listener", () => {
     await it.sim.settle(loop());
   });
 
-  test("misses the publications that time out while they wait, and these report unknown", async () => {
+  test("misses publications that time out in the queue, and publish() reports them as unknown", async () => {
     await using it = await world();
     const room = it.a.cluster.channel("slow");
     const burst = numbers(50).map((each) => room.publish(each, { timeoutMs: 250 }));
@@ -106,7 +106,7 @@ describe("a slow `message` listener", () => {
     expect(results.map(({ unknown }) => unknown).join("")).toBe("0".repeat(35) + "1".repeat(15));
   });
 
-  test("misses what exceeds 32 MiB of waiting messages, and leaves memory for other channels", async () => {
+  test("misses messages once 32 MiB are queued, but other channels can still queue theirs", async () => {
     await using it = await world();
     const { sim, b, slow } = it;
     b.cluster.channel("other").on("message", slow.run);
@@ -132,7 +132,7 @@ describe("a slow `message` listener", () => {
   });
 });
 
-describe("a slow handler of node requests", () => {
+describe("a slow onNodeRequest handler", () => {
   test.each(["a", "b"] as const)("gets a burst from node %s in order, over several turns", async (from) => {
     await using it = await world();
     await it.sim.settle(
