@@ -264,12 +264,7 @@ export class Audiences {
     return outbox !== undefined && this.#subscriptions.get(audience, outbox) !== undefined;
   }
 
-  /** Whether the audience has a listener in this process. */
-  isHeard(audience: string): boolean {
-    return this.#subscriptions.isHeard(audience);
-  }
-
-  /** Adds an in-process listener to an audience. Returns a function that removes the listener. */
+  /** See `Subscriptions.listen`. */
   listen(audience: string): () => void {
     return this.#subscriptions.listen(audience);
   }

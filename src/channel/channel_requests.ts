@@ -1,7 +1,8 @@
 import { FlotillaError, hasCode, knownErrorCode } from "../lib/errors.ts";
 import { type NodeRequestOptions, NodeRequests, type NodeRequestsContext } from "../router/node_requests.ts";
 
-type Handler = (args: unknown) => unknown;
+/** By the name of the request. */
+export type Handlers = Readonly<Record<string, (args: unknown) => unknown>>;
 
 type Answer =
   | { readonly value?: unknown }
@@ -13,10 +14,10 @@ type Answer =
  */
 export class ChannelRequests {
   readonly #nodeId: string;
-  readonly #handlers: Readonly<Record<string, Handler>>;
+  readonly #handlers: Handlers;
   readonly #requests: NodeRequests;
 
-  constructor(context: NodeRequestsContext, handlers: Readonly<Record<string, Handler>>) {
+  constructor(context: NodeRequestsContext, handlers: Handlers) {
     this.#nodeId = context.links.nodeId;
     this.#handlers = handlers;
     this.#requests = new NodeRequests(context);

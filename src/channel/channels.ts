@@ -1,49 +1,45 @@
 /**
  * See README.md. This folder may import lib, link, replica, directory, connection, router and client_protocol.
  */
-import { decodePublication, encodeMissed, encodeRemoved } from "../client_protocol.ts";
+import { encodeRemoved } from "../client_protocol.ts";
 import type { ClientMemory } from "../connection/client_memory.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
-import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
-import type { Bytes } from "../lib/bytes.ts";
-import type { Clock, Timer } from "../lib/clock.ts";
+import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import type { Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
-import { NameMap } from "../lib/name_map.ts";
 import { checkObject } from "../lib/option_rules.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
-import { checkId } from "../router/checks.ts";
-import type { NodeRequestOptions } from "../router/node_requests.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
 import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import {
   type Channel,
   CHANNEL_LISTS_PORT,
-  CHANNEL_REQUESTS_PORT,
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
   infoOf,
   type Member,
   type MemberOptions,
-  type MessageInfo,
   type User,
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
 import { MemberLists } from "./member_lists.ts";
 import { MemberQueries, type PageQuery } from "./member_queries.ts";
+import { type MessageListener, MessageListeners } from "./message_listeners.ts";
+import { MissedFrames } from "./missed_frames.ts";
+import { noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
 import { PresenceListeners } from "./presence_listeners.ts";
 import { RecentCloses } from "./recent_closes.ts";
 import { RequestLoad } from "./request_load.ts";
@@ -70,15 +66,8 @@ const TURN_WATCHED_MEMBERS = 10_000;
  * subscriptions that wait for one channel would start in the same turn, once that channel has a watcher.
  */
 const WATCH_COST_MIN = 10;
-/**
- * The shortest time between two rounds of `missed` frames, in ms. A node that was cut off reconnects to all its
- * peers at once, and each frame makes a client reload the state of all its channels.
- */
-const MISSED_PAUSE_MS = 1_000;
-/** The maximum number of attempts of `add()` and `remove()` if the client keeps reconnecting. */
-const ATTEMPTS_MAX = 5;
 
-export interface ChannelsContext {
+export interface ChannelsContext extends Pick<OwnerRequestsContext, "missingHost"> {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
   readonly directory: Pick<
     Directory,
@@ -95,8 +84,6 @@ export interface ChannelsContext {
     & { readonly clockSkewMaxMs: number; readonly peerTimeoutMs: number };
   /** Resolves once this node has joined the cluster. Calls that involve peers wait until then. */
   readonly joined: Joined;
-  /** Returns a node that may have clients, and that a search has missed. `silentPeers` have not answered. */
-  readonly missingHost: (silentPeers: readonly string[]) => string | undefined;
 }
 
 /** The options for subscribing a local client to a channel. */
@@ -120,29 +107,22 @@ export class Channels {
   /** Separate from the pauses of the publisher, so that a slow loop of `publish()` does not slow down other calls. */
   readonly #pauses: LoopPauses;
   /** The requests for `add()` and `remove()`. */
-  readonly #requests: ChannelRequests;
+  readonly #ownerRequests: OwnerRequests;
   /**
    * The requests that list or count members. Clients can cause thousands of them. If they shared
-   * the limits of `#requests`, a client could block its own removal.
+   * the limits of `#ownerRequests`, a client could block its own removal.
    */
   readonly #listRequests: ChannelRequests;
   readonly #userCloser: UserCloser;
-  /** The in-process listeners for channel messages, keyed by audience. */
-  readonly #listeners = new NameMap<Emitter<Record<string, { data: string | Bytes; info: MessageInfo }>>>();
+  readonly #messageListeners: MessageListeners;
   readonly #presenceListeners: PresenceListeners;
+  readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
   readonly #subscriptionJobs: PacedJobs;
   readonly #openJobs: PacedJobs;
   readonly #watchJobs: PacedJobs;
   readonly #closeJobs: PacedJobs;
-  /**
-   * The outboxes that dropped a `missed` frame because they were full. When such an outbox has room again, this
-   * node sends the frame again.
-   */
-  readonly #lagging = new Set<Outbox>();
-  /** Set for `MISSED_PAUSE_MS` after a round of `missed` frames. `isDue` says that another round must follow. */
-  #missedPause: { readonly timer: Timer; isDue: boolean } | undefined;
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
@@ -150,7 +130,9 @@ export class Channels {
     this.#context = context;
     this.requestLoad = new RequestLoad(options, memory.bytesMax);
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
-    this.#audiences = new Audiences(context, () => this.#reportMissed());
+    this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());
+    this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll());
+    this.#messageListeners = new MessageListeners(this.#audiences, logger);
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
@@ -163,13 +145,13 @@ export class Channels {
       links,
       recipients: (audience) =>
         audience === EVERYONE ? directory.localConnections() : this.#audiences.of(audience),
-      listenerCall: (audience, data, head) => this.#listenerCall(audience, data, head),
+      listenerCall: (audience, data, head) => this.#messageListeners.callFor(audience, data, head),
       memory,
       clock,
       options,
       joined,
     });
-    this.#requests = new ChannelRequests({ ...context, port: CHANNEL_REQUESTS_PORT }, {
+    this.#ownerRequests = new OwnerRequests(context, {
       add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
       remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
     });
@@ -203,14 +185,14 @@ export class Channels {
    */
   stop(): void {
     this.#publisher.stop();
-    this.#requests.stop();
+    this.#ownerRequests.stop();
     this.#userCloser.stop();
     this.#listRequests.stop();
   }
 
   /** Cancels all timers. Must be called after all sessions with other nodes have ended. */
   end(): void {
-    this.#missedPause?.timer.cancel();
+    this.#missedFrames.stop();
     this.#feeds.stop();
     this.#audiences.stop();
   }
@@ -486,6 +468,14 @@ export class Channels {
     return this.#audiences.leave(audience, outbox, isFinal);
   }
 
+  /** Yields the outboxes of the SDK clients that are in at least one channel. */
+  *#subscribedSdkClients(): Iterable<Outbox> {
+    for (const { outbox } of this.#context.directory.localConnections()) {
+      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
+      if (isInChannel && outbox.sink.envelope !== undefined) yield outbox;
+    }
+  }
+
   // --- Connections of any node ---
 
   async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
@@ -494,63 +484,18 @@ export class Channels {
     // node can delay the reply by up to `peerTimeoutMs`. If only the packets to that node are lost, the delay doubles:
     // the node keeps sending pings until its own timeout.
     const timeoutMs = Math.min(2 * peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
-    await this.#atOwner(connectionId, "add", { connectionId, name, info: infoOf(options) }, { timeoutMs });
+    await this.#ownerRequests.call(connectionId, "add", { connectionId, name, info: infoOf(options) }, {
+      timeoutMs,
+    });
   }
 
   async #remove(name: string, connectionId: string): Promise<boolean> {
     try {
-      return await this.#atOwner(connectionId, "remove", { connectionId, name }) === true;
+      return await this.#ownerRequests.call(connectionId, "remove", { connectionId, name }) === true;
     } catch (thrown) {
       if (hasCode(thrown, "not-found")) return false;
       throw thrown;
     }
-  }
-
-  /**
-   * Sends a request to the node that owns the connection, and retries if the client moves to another node in
-   * the meantime. Rejects with `not-found` if no node owns the connection.
-   */
-  async #atOwner(
-    connectionId: string,
-    request: string,
-    args: unknown,
-    options?: NodeRequestOptions,
-  ): Promise<unknown> {
-    checkId(`${request} a member`, connectionId);
-    const { directory } = this.#context;
-    let denied: number | undefined;
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const route = directory.lookup(connectionId) ?? await this.#search(connectionId);
-      // `denied` is the stamp of the last route whose owner answered `not-found`. Retrying that route is pointless.
-      // A reconnect creates a route with a new stamp.
-      if (route === undefined || route.stamp === denied) throw noConnection(connectionId);
-      try {
-        const answer = await this.#requests.call(route.nodeId, request, args, options);
-        const latest = directory.lookup(connectionId);
-        if (latest === undefined || latest.stamp === route.stamp) return answer;
-      } catch (thrown) {
-        if (!hasCode(thrown, "not-found")) throw thrown;
-        denied = route.stamp;
-      }
-    }
-    const why = `it has reconnected during each of ${ATTEMPTS_MAX} attempts; try again later`;
-    throw new FlotillaError("timeout", `cannot ${request} connection ${shown(connectionId)}: ${why}`);
-  }
-
-  /**
-   * Asks the peers for the route to a connection. Rejects with `timeout` if a peer that may have the connection does
-   * not answer. The caller of `remove()` would otherwise believe that the client is not subscribed.
-   */
-  async #search(connectionId: string): Promise<Route | undefined> {
-    const { directory, joined, missingHost } = this.#context;
-    const silent = missingHost(await directory.search(connectionId));
-    const route = directory.lookup(connectionId);
-    if (route !== undefined) return route;
-    // Rejects with `not-running` if the search has ended because this node has stopped.
-    await joined();
-    if (silent === undefined) return undefined;
-    const why = `node ${shown(silent)} has not answered; try again`;
-    throw new FlotillaError("timeout", `cannot find connection ${shown(connectionId)}: ${why}`);
   }
 
   async #addHere(
@@ -568,34 +513,6 @@ export class Channels {
     return this.#removeAndNotify(outbox, name, "application");
   }
 
-  /** Notifies every SDK client with a channel subscription that it may have missed publications. */
-  #reportMissed(): void {
-    if (this.#missedPause !== undefined) return void (this.#missedPause.isDue = true);
-    const timer = this.#context.clock.timer(MISSED_PAUSE_MS, () => {
-      const isDue = this.#missedPause?.isDue;
-      this.#missedPause = undefined;
-      if (isDue) this.#reportMissed();
-    });
-    this.#missedPause = { timer, isDue: false };
-    for (const { outbox } of this.#context.directory.localConnections()) {
-      const isInChannel = [...this.#audiences.audiencesOf(outbox)].some(isChannel);
-      if (isInChannel && outbox.sink.envelope !== undefined) this.#sendMissed(outbox);
-    }
-  }
-
-  /** Sends an SDK client a `missed` frame. If the outbox is full, sends a single one once it is writable. */
-  #sendMissed(outbox: Outbox): void {
-    const frame = encodeMissed();
-    outbox.sendOnce(frame, frame.byteLength, (outcome) => {
-      if (outcome !== "backpressure" || this.#lagging.has(outbox)) return;
-      this.#lagging.add(outbox);
-      outbox.whenWritable(() => {
-        this.#lagging.delete(outbox);
-        this.#sendMissed(outbox);
-      });
-    });
-  }
-
   // --- Listeners of this process ---
 
   #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
@@ -607,17 +524,7 @@ export class Channels {
       const rule = 'the events are "message", "join" and "leave"';
       throw new FlotillaError("invalid-option", `cannot listen to ${shown(event)}: ${rule}`);
     }
-    const audience = channelAudience(name);
-    const call = listener as unknown as (data: string | Bytes, info: MessageInfo) => void;
-    const emitter = this.#listeners.get(audience) ?? new Emitter(this.#context.logger);
-    this.#listeners.set(audience, emitter);
-    const off = emitter.on(audience, ({ data, info }) => call(data, info));
-    const release = this.#audiences.listen(audience);
-    return () => {
-      off();
-      release();
-      if (!this.#audiences.isHeard(audience)) this.#listeners.delete(audience);
-    };
+    return this.#messageListeners.on(channelAudience(name), listener as MessageListener);
   }
 
   /** Throws `unsupported` unless the channel has `presence` enabled. */
@@ -627,16 +534,4 @@ export class Channels {
     const rule = 'set the option channels: { "…": { presence: true } } of createCluster() for it';
     throw new FlotillaError("unsupported", `cannot see who joins channel ${shown(name)}: ${rule}`);
   }
-
-  /** Returns a function that passes a message to the audience's listeners, or undefined if it has none. */
-  #listenerCall(audience: string, data: string | Bytes, head: Bytes): (() => void) | undefined {
-    if (!this.#listeners.has(audience)) return undefined;
-    const { info } = decodePublication(head);
-    const message = { data: typeof data === "string" ? data : new Uint8Array(data), info };
-    return () => void this.#listeners.get(audience)?.emit(audience, message);
-  }
-}
-
-function noConnection(connectionId: string): FlotillaError {
-  return new FlotillaError("not-found", `no node has connection ${shown(connectionId)}`);
 }

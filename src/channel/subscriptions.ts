@@ -32,8 +32,7 @@ export function subscriptionWeight(info: string): number {
 
 interface Audience {
   readonly subscriptions: Map<Outbox, Subscription>;
-  /** The number of in-process listeners for this channel or user. */
-  listeners: number;
+  hasListeners: boolean;
   /**
    * A position in the change log of `claims`. Once a peer has applied the log up to this position, it knows
    * that this node subscribes to the audience.
@@ -112,22 +111,15 @@ export class Subscriptions {
     return subscription;
   }
 
-  /** Whether code in this process has a listener for `name`, added with `listen()`. */
-  isHeard(name: string): boolean {
-    return (this.#audiences.get(name)?.listeners ?? 0) > 0;
-  }
-
   /**
-   * Counts one more in-process listener for the channel or user `name`. Returns a function that undoes this.
+   * Advertises an audience even if it has no local connections, until the returned function is called. For each
+   * audience, only one such call may be in effect at a time.
    */
   listen(name: string): () => void {
     const audience = this.#audience(name);
-    audience.listeners++;
-    let isListening = true;
+    audience.hasListeners = true;
     return () => {
-      if (!isListening) return;
-      isListening = false;
-      audience.listeners--;
+      audience.hasListeners = false;
       this.#releaseIfEmpty(name, audience);
     };
   }
@@ -144,13 +136,17 @@ export class Subscriptions {
     if (deadline === undefined) this.#claims.put(name, 1);
     else this.#lingering.cancel(deadline);
     this.#empty.delete(name);
-    const created: Audience = { subscriptions: new Map(), listeners: 0, change: this.#claims.log.number };
+    const created: Audience = {
+      subscriptions: new Map(),
+      hasListeners: false,
+      change: this.#claims.log.number,
+    };
     this.#audiences.set(name, created);
     return created;
   }
 
   #releaseIfEmpty(name: string, audience: Audience): void {
-    if (audience.subscriptions.size > 0 || audience.listeners > 0) return;
+    if (audience.subscriptions.size > 0 || audience.hasListeners) return;
     if (!this.#audiences.delete(name) || this.#stopped) return;
     this.#empty.set(name, this.#lingering.add(name, this.#clock.now() + LINGER_MS));
   }

@@ -26,6 +26,11 @@ export class Emitter<Events extends object> {
     };
   }
 
+  /** Whether the event `name` has a listener. */
+  has(name: keyof Events): boolean {
+    return this.#listeners.has(name);
+  }
+
   /** Calls all listeners of `name`. Returns false when there are none. */
   emit<Name extends keyof Events>(name: Name, event: Events[Name]): boolean {
     const listeners = this.#listeners.get(name) as Set<(event: Events[Name]) => unknown> | undefined;

@@ -559,6 +559,25 @@ describe("channels", () => {
     expect(heard).toEqual(["x"]);
   });
 
+  test("a node gets a channel's publications until its last listener is removed", async () => {
+    await using it = await world();
+    const { sim, a, b } = it;
+    const heard: unknown[] = [];
+    const stops = ["first", "second"].map((name) =>
+      b.cluster.channel("news").on("message", (data) => heard.push(`${name} ${data}`))
+    );
+    for (const [round, stop] of stops.entries()) {
+      await sim.clock.advance(2_000);
+      await sim.settle(a.cluster.channel("news").publish(String(round)));
+      stop();
+    }
+    expect(heard).toEqual(["first 0", "second 0", "second 1"]);
+    await sim.clock.advance(2_000);
+    // A publication for node b would now go unanswered.
+    sim.hub.partition([["b"]]);
+    expect(await sim.settle(a.cluster.channel("news").publish("2"))).toEqual({ connections: 0, unknown: 0 });
+  });
+
   test("add() rejects with `not-found` if no node has the connection", async () => {
     await using it = await world();
     const { sim, a } = it;

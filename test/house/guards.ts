@@ -430,7 +430,7 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "remove() resolves although a banned client stays subscribed on a slow node",
-    file: "src/channel/channels.ts",
+    file: "src/channel/owner_requests.ts",
     guard: "if (silent === undefined) return undefined;",
     instead: "return undefined;",
     testFile: "test/channel/channels.test.ts",
@@ -1180,7 +1180,7 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "SDK clients do not learn that they missed publications during a partition",
     file: "src/channel/channels.ts",
-    guard: "new Audiences(context, () => this.#reportMissed())",
+    guard: "new Audiences(context, () => this.#missedFrames.sendToAll())",
     instead: "new Audiences(context, () => {})",
     testFile: "test/channel/channels.test.ts",
     testName: "when a partition ends, subscribed SDK clients learn that they may have missed publications",

@@ -1,0 +1,52 @@
+import { decodePublication } from "../client_protocol.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import { Emitter, type Unsubscribe } from "../lib/events.ts";
+import type { Logger } from "../lib/logger.ts";
+import { NameMap } from "../lib/name_map.ts";
+import type { Audiences } from "./audiences.ts";
+import type { MessageInfo } from "./contract.ts";
+
+export type MessageListener = (data: string | Bytes, info: MessageInfo) => void;
+
+interface Group {
+  /** Logs the listeners' exceptions and rejected promises. Its only event is named after the audience. */
+  readonly emitter: Emitter<Record<string, Parameters<MessageListener>>>;
+  readonly release: () => void;
+}
+
+/** The application's `message` listeners. While a channel has one, this node gets the channel's publications. */
+export class MessageListeners {
+  readonly #audiences: Pick<Audiences, "listen">;
+  readonly #logger: Logger;
+  /** By audience. */
+  readonly #groups = new NameMap<Group>();
+
+  constructor(audiences: Pick<Audiences, "listen">, logger: Logger) {
+    this.#audiences = audiences;
+    this.#logger = logger;
+  }
+
+  on(audience: string, listener: MessageListener): Unsubscribe {
+    const group = this.#groups.get(audience) ??
+      { emitter: new Emitter(this.#logger), release: this.#audiences.listen(audience) };
+    this.#groups.set(audience, group);
+    const off = group.emitter.on(audience, (message) => listener(...message));
+    return () => {
+      off();
+      if (group.emitter.has(audience) || this.#groups.get(audience) !== group) return;
+      this.#groups.delete(audience);
+      group.release();
+    };
+  }
+
+  /**
+   * Returns a function that passes a message to the audience's listeners, or undefined if it has none. `head` is an
+   * encoded `PublicationHead`.
+   */
+  callFor(audience: string, data: string | Bytes, head: Bytes): (() => void) | undefined {
+    if (!this.#groups.has(audience)) return undefined;
+    const { info } = decodePublication(head);
+    const copy = typeof data === "string" ? data : new Uint8Array(data);
+    return () => void this.#groups.get(audience)?.emitter.emit(audience, [copy, info]);
+  }
+}
