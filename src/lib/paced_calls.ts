@@ -42,6 +42,8 @@ interface Group {
  * others.
  */
 export class PacedCalls {
+  /** The total time of all calls, in ms. All instances share it, because they share the event loop. */
+  static #calledMs = 0;
   readonly #clock: Pick<Clock, "now" | "timer">;
   readonly #jobs: PacedJobs;
   /** The queues of waiting calls, by group name. An empty queue stays until its `#serve()` job has ended. */
@@ -85,12 +87,14 @@ export class PacedCalls {
 
   /**
    * Sets the timer of `#jobs`. In a long turn, the waiting calls get as much time as the node's other work took, up to
-   * `BURST_MS`. With only `TURN_MS`, the listeners of a busy node might never catch up after a burst.
+   * `BURST_MS`. With only `TURN_MS`, the listeners of a busy node might never catch up after a burst. The calls of
+   * other instances do not count as other work, or the instances would keep making each other's turns longer.
    */
   #nextTurn(delayMs: number, begin: () => void): Timer {
-    const setAt = this.#clock.now();
+    const otherTime = (): number => this.#clock.now() - PacedCalls.#calledMs;
+    const before = otherTime();
     return this.#clock.timer(delayMs, () => {
-      const otherMs = this.#clock.now() - setAt - this.#jobs.spent;
+      const otherMs = otherTime() - before;
       this.#jobs.extend(Math.max(Math.min(otherMs, BURST_MS) - TURN_MS, 0));
       begin();
     });
@@ -136,6 +140,8 @@ export class PacedCalls {
   #timeOf({ run }: Call): number {
     const startedAt = this.#clock.now();
     run();
-    return this.#clock.now() - startedAt;
+    const ms = this.#clock.now() - startedAt;
+    PacedCalls.#calledMs += ms;
+    return ms;
   }
 }

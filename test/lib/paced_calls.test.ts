@@ -15,8 +15,27 @@ test("after stop(), no call waits for a later turn", async () => {
   expect([await Promise.all(outcomes), count]).toEqual([["called", "stopped", "stopped"], 1]);
 });
 
-// The timer is set after the first round of 5 ms, so the measured time of the other work is that much too short.
-test.each([[0, 10], [50, 45], [500, 100]])(
+test("the waiting calls of one instance do not earn another instance longer turns", async () => {
+  let now = 0;
+  const timers: (() => void)[] = [];
+  const clock = {
+    now: () => now,
+    timer: (_: number, fire: () => void) => (timers.push(fire), { cancel() {} }),
+  };
+  for (const calls of [1, 2, 3].map(() => new PacedCalls(clock))) {
+    for (let count = 0; count < 5_000; count++) {
+      void calls.add("group", { run: () => void now++, bytes: 0, deadline: Infinity });
+    }
+  }
+  await Promise.resolve();
+  for (let turn = 0; turn < 20; turn++) {
+    const startedAt = ++now;
+    for (const fire of timers.splice(0)) fire();
+    expect(now - startedAt).toBe(30);
+  }
+});
+
+test.each([[0, 10], [50, 50], [500, 100]])(
   "if other work takes %d ms in each turn, the waiting calls get %d ms",
   async (otherMs, expectedMs) => {
     let now = 0;
