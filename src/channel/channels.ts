@@ -16,6 +16,7 @@ import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
 import { checkObject } from "../lib/option_rules.ts";
+import { PacedCalls } from "../lib/paced_calls.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
@@ -98,6 +99,8 @@ export class Channels {
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
+  /** Paces the calls of `authorize`, grouped by connectionId. */
+  readonly authorizeCalls: PacedCalls;
   /** The queue for validating each `info` that `authorize` returns: see `TURN_REFUSALS_MS`. */
   readonly infoChecks: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
@@ -136,6 +139,7 @@ export class Channels {
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
+    this.authorizeCalls = new PacedCalls(clock);
     this.infoChecks = new PacedJobs(clock, TURN_REFUSALS_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
@@ -185,6 +189,7 @@ export class Channels {
    */
   stop(): void {
     this.#publisher.stop();
+    this.authorizeCalls.stop();
     this.#ownerRequests.stop();
     this.#userCloser.stop();
     this.#listRequests.stop();

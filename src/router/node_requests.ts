@@ -273,7 +273,7 @@ export class NodeRequests implements LinkService {
     if (!isRequest) return this.#replies.answered(session, number, data);
     if (!this.#handlers.has(topic)) return this.#refuse(session, number, topic);
     const question = { topic, data, timeoutMs };
-    this.#handleInTurn(question, session.nodeId, (reply) => this.#reply(session, number, topic, reply));
+    this.#handleInTurn(question, session, (reply) => this.#reply(session, number, topic, reply));
   }
 
   writable(session: Session, lane: Lane): void {
@@ -313,29 +313,31 @@ export class NodeRequests implements LinkService {
   #askSelf({ topic, data, timeoutMs, signal }: Question): Promise<string | Bytes | FlotillaError> {
     // `#replies` tracks requests by session, but a node has no session with itself. So each local request
     // gets its own dummy session, and never reaches the per-session request limit.
-    const self = { live: true };
+    const self = { nodeId: this.#context.links.nodeId, live: true };
     // The local handler gets a copy. Otherwise it could modify bytes that `requestAll()` has yet to send to
     // other nodes.
     const copy = typeof data === "string" ? data : new Uint8Array(data);
     const send = (number: number): void => {
       const question = { topic, data: copy, timeoutMs };
-      this.#handleInTurn(
-        question,
-        this.#context.links.nodeId,
-        (reply) => this.#replies.answered(self, number, reply),
-      );
+      this.#handleInTurn(question, self, (reply) => this.#replies.answered(self, number, reply));
     };
     return this.#replies.ask(self, "get a reply from this node", send, timeoutMs, signal);
   }
 
-  /** Handles a request from node `nodeId`, now or in a later turn. Calls `reply` with the result or the error. */
+  /**
+   * Handles a request, now or in a later turn. Calls `reply` with the result or the error. Drops the request if the
+   * caller's session ends in the meantime, because the reply could not be sent.
+   */
   #handleInTurn(
     { topic, data, timeoutMs }: Omit<Question, "signal">,
-    nodeId: string,
+    caller: Pick<Session, "nodeId" | "live">,
     reply: (reply: string | Bytes | FlotillaError) => void,
   ): void {
     const { calls, clock, links } = this.#context;
-    const run = (): void => void this.#answer(topic, data, nodeId).then(reply);
+    const { nodeId } = caller;
+    const run = (): void => {
+      if (caller.live) void this.#answer(topic, data, nodeId).then(reply);
+    };
     const report = (outcome: CallOutcome): void => {
       if (outcome === "called") return;
       const [code, problem] = NOT_HANDLED[outcome];

@@ -18,6 +18,9 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 
+/** Stands for the answer of `authorize` if the call was skipped, because the client has ended. */
+const SKIPPED = Symbol();
+
 type Action = ChannelAccess["action"];
 
 export type OnRefused = (error: unknown) => void;
@@ -222,7 +225,7 @@ export class ClientRights {
       const identity = withConnectionId(this.#identity, this.#connectionId);
       answer = await withDeadline(
         this.#serving.clock,
-        () => authorize({ identity, kind: "channel", name, action }),
+        () => this.#inTurn(action, () => authorize({ identity, kind: "channel", name, action })),
         { unref: true },
       );
       if (isPlainObject(answer)) answer = { ...answer };
@@ -230,6 +233,9 @@ export class ClientRights {
       throw this.#failure(action, name, thrown);
     }
     if (answer === true) return {};
+    if (answer === SKIPPED) {
+      throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
+    }
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
       return action === "subscribe" ? await this.#grantOf(answer) : {};
     }
@@ -241,6 +247,27 @@ export class ClientRights {
       });
     }
     throw refuse("you may not do this");
+  }
+
+  /**
+   * Resolves with the answer of `decide`, which runs now or in a later turn. Once the client has ended, only its
+   * publications still need an answer. Other calls are skipped, so that they do not delay the client's next connection.
+   */
+  async #inTurn(action: Action, decide: () => unknown): Promise<unknown> {
+    const { clock, channels } = this.#serving;
+    let answer: unknown = SKIPPED;
+    const run = (): void => {
+      if (!this.#hasEnded || action === "publish") answer = new Promise((resolve) => resolve(decide()));
+    };
+    const call = { run, bytes: 0, deadline: clock.now() + DECISION_MS_MAX };
+    const outcome = await channels.authorizeCalls.add(this.#connectionId, call);
+    if (outcome === "full" || outcome === "late") {
+      throw new FlotillaError(
+        "backpressure",
+        "cannot call authorize: too many calls are waiting; make it faster",
+      );
+    }
+    return answer;
   }
 
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */

@@ -103,6 +103,7 @@ export interface Serving {
     | "recentCloses"
     | "requestLoad"
     | "rightsBudget"
+    | "authorizeCalls"
     | "infoChecks"
     | "isFull"
     | "isSubscribed"
@@ -206,6 +207,9 @@ export interface RouteOptions {
    *
    * If `remove()` or a renewal happens while the function is deciding, the server calls it again for the same
    * request. So the function should not call `remove()` itself.
+   *
+   * If the function runs for 100 ms in one turn of the event loop, further calls wait for later turns, and the
+   * clients take turns. The wait counts towards the 10 s. The server cannot spread the work after an `await`.
    *
    * Default: clients may do nothing in channels, unless the cluster has the option `dev`.
    */

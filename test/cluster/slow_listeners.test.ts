@@ -1,5 +1,8 @@
-/** Tests how a node handles bursts if its listeners or request handlers are slow. Runs in virtual time. */
+/** Tests how a node handles bursts if its listeners, request handlers or `authorize` are slow. Runs in virtual time. */
 import { describe, expect, test } from "bun:test";
+import { encodePublish, TOPIC } from "../../src/client_protocol.ts";
+import { copyIdentity } from "../../src/server/admission.ts";
+import { ClientChannels } from "../../src/server/client_channels.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -186,6 +189,20 @@ describe("a slow onNodeRequest handler", () => {
     expect(codes.slice(35)).toEqual(numbers(15).map(() => "timeout"));
   });
 
+  test("is not called for the waiting requests of a node that has left", async () => {
+    await using it = await world();
+    const { sim, a, b, slow } = it;
+    let callsAtNodedown = 0;
+    b.cluster.on("nodedown", () => callsAtNodedown = slow.calls.length);
+    const options = { timeoutMs: 600_000 };
+    for (const each of numbers(2_000)) void codeOf(a.cluster.requestNode("b", "slow", each, options));
+    await sim.clock.runUntil(() => slow.calls.length > 0);
+    await sim.settle(a.cluster.shutdown({ force: true }));
+    await sim.clock.advance(10_000);
+    expect(callsAtNodedown).toBeLessThan(2_000);
+    expect(slow.calls.length).toBe(callsAtNodedown);
+  });
+
   test("is not called after its node has shut down, and the callers get node-lost", async () => {
     await using it = await world();
     const { sim, a, b, slow } = it;
@@ -196,5 +213,49 @@ describe("a slow onNodeRequest handler", () => {
     await sim.clock.advance(1_000);
     expect(slow.calls.length).toBeLessThan(90);
     expect(codes.at(-1)).toBe("node-lost");
+  });
+});
+
+describe("a slow `authorize`", () => {
+  /** Connects a client to node `b`. The client may use all channels, but each check runs the slow code. */
+  function clientOf({ b, slow }: Awaited<ReturnType<typeof world>>, id: string): ClientChannels {
+    const authorize = ({ name }: { name: string }): boolean => (slow.run(name), true);
+    return new ClientChannels(b.cluster.serving, authorize, id, b.connect(id), copyIdentity({}));
+  }
+
+  test("gets a burst of requests over several turns, and another client need not wait for all of them", async () => {
+    await using it = await world();
+    const [eve, ann] = [clientOf(it, "eve"), clientOf(it, "ann")];
+    await it.sim.settle(
+      Promise.all([...numbers(50).map((each) => eve.subscribe(each)), ann.subscribe("news")]),
+    );
+    await it.sim.clock.advance(1);
+    expect(it.slow.turns).toEqual([10, ...Array<number>(41).fill(1)]);
+    expect(it.slow.calls.indexOf("news")).toBe(11);
+  });
+
+  test("is not called for requests that have waited for 10 seconds", async () => {
+    await using it = await world();
+    const eve = clientOf(it, "eve");
+    const codes = await it.sim.settle(Promise.all(numbers(1_500).map((each) => codeOf(eve.subscribe(each)))));
+    await it.sim.clock.advance(10_000);
+    expect(it.slow.calls.length).toBeLessThan(1_500);
+    expect(new Set(codes.slice(it.slow.calls.length))).toEqual(new Set(["handler-failed"]));
+  });
+
+  test("still decides on the waiting publications of a closed client, but not on its subscriptions", async () => {
+    await using it = await world();
+    const ann = clientOf(it, "ann");
+    const heard: unknown[] = [];
+    it.b.cluster.channel("news").on("message", (data) => heard.push(data));
+    const subscriptions = numbers(50).map((each) => codeOf(ann.subscribe(each)));
+    const request = { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12) } as const;
+    const published = ann.answer({ ...request, topic: TOPIC.publish, data: encodePublish("news", "bye") });
+    await it.sim.clock.runUntil(() => it.slow.calls.length > 0);
+    const earlier = [...it.slow.calls];
+    ann.ended();
+    await it.sim.settle(Promise.all([...subscriptions, published]));
+    expect(earlier.length).toBeLessThan(50);
+    expect([it.slow.calls, heard]).toEqual([[...earlier, "news"], ["bye"]]);
   });
 });

@@ -21,6 +21,7 @@ import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { NOWHERE } from "../../src/lib/close_codes.ts";
 import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
+import { PacedCalls } from "../../src/lib/paced_calls.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../src/lib/outcome.ts";
@@ -144,6 +145,7 @@ export class FakeCluster implements ServedCluster {
         recentCloses: new RecentCloses(),
         requestLoad: new RequestLoad(CHANNELS_DEFAULTS, Infinity),
         rightsBudget: new ByteBudget(Infinity),
+        authorizeCalls: new PacedCalls(systemClock),
         infoChecks: new PacedJobs(systemClock, Infinity),
         isFull: false,
         isSubscribed: () => false,
