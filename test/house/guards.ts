@@ -695,6 +695,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "messages wait for a later turn once about 1,000 have arrived without a pause for microtasks",
   },
   {
+    harm: "a client blocks a node with a burst of requests for a slow `authorize`",
+    file: "src/server/client_rights.ts",
+    guard: "await channels.authorizeCalls.add(this.#connectionId, call)",
+    instead: "call.run()",
+    testFile: "test/cluster/slow_listeners.test.ts",
+    testName: "gets a burst of requests over several turns, and another client need not wait for all of them",
+  },
+  {
     harm: "clients whose identities list many channels block a node by connecting at the same time",
     file: "src/channel/channels.ts",
     guard: "this.#openJobs.spend(subscriptions)",
