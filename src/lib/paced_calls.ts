@@ -42,8 +42,11 @@ interface Group {
  * others.
  */
 export class PacedCalls {
-  /** The total time of all calls, in ms. All instances share it, because they share the event loop. */
-  static #calledMs = 0;
+  /**
+   * The total time that the calls of all instances have taken, in ms. It must not count as other work in
+   * `#nextTurn()`, or the calls would keep making their own turns longer.
+   */
+  static #ownMs = 0;
   readonly #clock: Pick<Clock, "now" | "timer">;
   readonly #jobs: PacedJobs;
   /** The queues of waiting calls, by group name. An empty queue stays until its `#serve()` job has ended. */
@@ -59,7 +62,9 @@ export class PacedCalls {
   /** Runs `call` at once if no call is waiting and this turn has time left. Returns a promise if the call has to wait. */
   add(groupName: string, call: Call): CallOutcome | Promise<CallOutcome> {
     if (this.#bytes === 0 && this.#jobs.spent < BURST_MS) {
-      this.#jobs.deduct(this.#timeOf(call));
+      const ms = this.#timeOf(call);
+      this.#jobs.deduct(ms);
+      PacedCalls.#ownMs += ms;
       return "called";
     }
     if (this.#stopped) return "stopped";
@@ -87,17 +92,21 @@ export class PacedCalls {
 
   /**
    * Sets the timer of `#jobs`. In a long turn, the waiting calls get as much time as the node's other work took, up to
-   * `BURST_MS`. With only `TURN_MS`, the listeners of a busy node might never catch up after a burst. The calls of
-   * other instances do not count as other work, or the instances would keep making each other's turns longer.
+   * `BURST_MS`. With only `TURN_MS`, the listeners of a busy node might never catch up after a burst.
    */
   #nextTurn(delayMs: number, begin: () => void): Timer {
-    const otherTime = (): number => this.#clock.now() - PacedCalls.#calledMs;
+    const clock = this.#clock;
+    const otherTime = (): number => clock.now() - PacedCalls.#ownMs;
     const before = otherTime();
-    return this.#clock.timer(delayMs, () => {
-      const otherMs = otherTime() - before;
-      this.#jobs.extend(Math.max(Math.min(otherMs, BURST_MS) - TURN_MS, 0));
+    let begunAt: number | undefined;
+    const timer = clock.timer(delayMs, () => {
+      this.#jobs.extend(Math.max(Math.min(otherTime() - before, BURST_MS) - TURN_MS, 0));
+      begunAt = clock.now();
       begin();
     });
+    // A second timer fires after the calls and their microtasks.
+    clock.timer(delayMs, () => PacedCalls.#ownMs += begunAt === undefined ? 0 : clock.now() - begunAt);
+    return timer;
   }
 
   *#serve(name: string, group: Group): Job {
@@ -140,8 +149,6 @@ export class PacedCalls {
   #timeOf({ run }: Call): number {
     const startedAt = this.#clock.now();
     run();
-    const ms = this.#clock.now() - startedAt;
-    PacedCalls.#calledMs += ms;
-    return ms;
+    return this.#clock.now() - startedAt;
   }
 }

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import type { Timer } from "../../src/lib/clock.ts";
 import { PacedCalls } from "../../src/lib/paced_calls.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
@@ -15,43 +16,62 @@ test("after stop(), no call waits for a later turn", async () => {
   expect([await Promise.all(outcomes), count]).toEqual([["called", "stopped", "stopped"], 1]);
 });
 
-test("the waiting calls of one instance do not earn another instance longer turns", async () => {
-  let now = 0;
-  const timers: (() => void)[] = [];
-  const clock = {
-    now: () => now,
-    timer: (_: number, fire: () => void) => (timers.push(fire), { cancel() {} }),
-  };
-  for (const calls of [1, 2, 3].map(() => new PacedCalls(clock))) {
+/** An event loop whose time passes only when a test adds to `time`. */
+class ManualLoop {
+  time = 0;
+  readonly #timers: (() => void)[] = [];
+
+  now(): number {
+    return this.time;
+  }
+
+  timer(_delayMs: number, fire: () => void): Timer {
+    this.#timers.push(fire);
+    return { cancel() {} };
+  }
+
+  /** Creates a `PacedCalls` with a long backlog. Each call takes 1 ms, and then `microtaskMs` in a microtask. */
+  addBacklog(microtaskMs = 0): void {
+    const calls = new PacedCalls(this);
+    const run = (): void => {
+      this.time++;
+      queueMicrotask(() => this.time += microtaskMs);
+    };
     for (let count = 0; count < 5_000; count++) {
-      void calls.add("group", { run: () => void now++, bytes: 0, deadline: Infinity });
+      void calls.add("group", { run, bytes: 0, deadline: Infinity });
     }
   }
-  await Promise.resolve();
-  for (let turn = 0; turn < 20; turn++) {
-    const startedAt = ++now;
-    for (const fire of timers.splice(0)) fire();
-    expect(now - startedAt).toBe(30);
-  }
-});
 
-test.each([[0, 10], [50, 50], [500, 100]])(
+  /** Runs 20 turns with `otherMs` of other work in each. Returns how long the calls took in the last turn. */
+  async run(otherMs: number): Promise<number> {
+    let startedAt = 0;
+    for (let turn = 0; turn < 20; turn++) {
+      await Promise.resolve();
+      startedAt = this.time += otherMs;
+      for (const fire of this.#timers.splice(0)) await Promise.resolve(fire());
+    }
+    return this.time - startedAt;
+  }
+}
+
+// The timer is set after the first round of 5 ms, so the measured time of the other work is that much too short.
+test.each([[0, 10], [50, 45], [500, 100]])(
   "if other work takes %d ms in each turn, the waiting calls get %d ms",
   async (otherMs, expectedMs) => {
-    let now = 0;
-    const timers: (() => void)[] = [];
-    const calls = new PacedCalls({
-      now: () => now,
-      timer: (_, fire) => (timers.push(fire), { cancel() {} }),
-    });
-    for (let count = 0; count < 1_000; count++) {
-      void calls.add("group", { run: () => void now++, bytes: 0, deadline: Infinity });
-    }
-    await Promise.resolve();
-    for (let turn = 0; turn < 3; turn++) {
-      const startedAt = now += otherMs;
-      timers.shift()?.();
-      if (turn > 0) expect(now - startedAt).toBe(expectedMs);
-    }
+    const loop = new ManualLoop();
+    loop.addBacklog();
+    expect(await loop.run(otherMs)).toBe(expectedMs);
   },
 );
+
+test("the calls of another instance do not count as other work", async () => {
+  const loop = new ManualLoop();
+  for (let count = 0; count < 3; count++) loop.addBacklog();
+  expect(await loop.run(1)).toBe(3 * 10);
+});
+
+test("the microtasks of the calls do not count as other work", async () => {
+  const loop = new ManualLoop();
+  loop.addBacklog(3);
+  expect(await loop.run(1)).toBe(10 * (1 + 3));
+});
