@@ -370,9 +370,16 @@ export class Channels {
     return this.#confirmed(name);
   }
 
-  /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */
-  paceSubscriptions(job: Job): void {
-    this.#subscriptionJobs.run(job);
+  /**
+   * Runs a job that starts one subscription per step. All clients of this node share one budget per turn. While calls
+   * of `authorize` are waiting, only one step runs per turn, or the waiting requests would overload the node.
+   */
+  paceSubscriptions(job: Iterator<void, void>): void {
+    const next = (): IteratorResult<number, void> =>
+      job.next().done === true
+        ? { done: true, value: undefined }
+        : { value: this.authorizeCalls.isBehind ? TURN_SUBSCRIPTIONS : 1 };
+    this.#subscriptionJobs.run({ next });
   }
 
   /**

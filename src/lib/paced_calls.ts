@@ -59,9 +59,14 @@ export class PacedCalls {
     this.#jobs = new PacedJobs({ timer: (delayMs, fire) => this.#nextTurn(delayMs, fire) }, TURN_MS);
   }
 
+  /** Whether any call is waiting. */
+  get isBehind(): boolean {
+    return this.#bytes > 0;
+  }
+
   /** Runs `call` at once if no call is waiting and this turn has time left. Returns a promise if the call has to wait. */
   add(groupName: string, call: Call): CallOutcome | Promise<CallOutcome> {
-    if (this.#bytes === 0 && this.#jobs.spent < BURST_MS) {
+    if (!this.isBehind && this.#jobs.spent < BURST_MS) {
       const ms = this.#timeOf(call);
       this.#jobs.deduct(ms);
       PacedCalls.#ownMs += ms;

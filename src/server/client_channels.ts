@@ -7,7 +7,7 @@ import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { OrderedNameMap } from "../lib/name_map.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
@@ -130,11 +130,15 @@ export class ClientChannels {
     await Promise.all(results);
   }
 
-  *#startEach<Item>(channels: readonly Item[], start: (channel: Item) => void, done: () => void): Job {
+  *#startEach<Item>(
+    channels: readonly Item[],
+    start: (channel: Item) => void,
+    done: () => void,
+  ): Iterator<void, void> {
     for (const channel of channels) {
       if (this.#hasEnded) break;
       start(channel);
-      yield 1;
+      yield;
     }
     done();
   }

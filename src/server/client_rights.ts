@@ -223,11 +223,7 @@ export class ClientRights {
     try {
       // Copying the identity and the answer runs their getters, which may throw.
       const identity = withConnectionId(this.#identity, this.#connectionId);
-      answer = await withDeadline(
-        this.#serving.clock,
-        () => this.#inTurn(action, () => authorize({ identity, kind: "channel", name, action })),
-        { unref: true },
-      );
+      answer = await this.#inTurn(action, () => authorize({ identity, kind: "channel", name, action }));
       if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {
       throw this.#failure(action, name, thrown);
@@ -250,24 +246,30 @@ export class ClientRights {
   }
 
   /**
-   * Resolves with the answer of `decide`, which runs now or in a later turn. Once the client has ended, only its
-   * publications still need an answer. Other calls are skipped, so that they do not delay the client's next connection.
+   * Resolves with the answer of `decide`, which runs in a microtask or in a later turn. The deadline starts only then.
+   * If the wait counted, a crowd of clients could keep timing out and reconnecting, and none would finish.
+   *
+   * Once the client has ended, only its recent publications still need an answer. Other calls are skipped, so that
+   * they do not delay the client's next connection.
    */
   async #inTurn(action: Action, decide: () => unknown): Promise<unknown> {
     const { clock, channels } = this.#serving;
+    const recentUntil = clock.now() + DECISION_MS_MAX;
     let answer: unknown = SKIPPED;
     const run = (): void => {
-      if (!this.#hasEnded || action === "publish") answer = new Promise((resolve) => resolve(decide()));
+      const isWanted = !this.#hasEnded || (action === "publish" && clock.now() < recentUntil);
+      if (isWanted) answer = new Promise((resolve) => resolve(decide()));
     };
-    const call = { run, bytes: 0, deadline: clock.now() + DECISION_MS_MAX };
-    const outcome = await channels.authorizeCalls.add(this.#connectionId, call);
-    if (outcome === "full" || outcome === "late") {
+    // The application's code must not run before the caller has cached the pending right.
+    await Promise.resolve();
+    const call = { run, bytes: 0, deadline: Infinity };
+    if (await channels.authorizeCalls.add(this.#connectionId, call) === "full") {
       throw new FlotillaError(
         "backpressure",
         "cannot call authorize: too many calls are waiting; make it faster",
       );
     }
-    return answer;
+    return withDeadline(clock, () => answer, { unref: true });
   }
 
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */

@@ -209,7 +209,7 @@ export interface RouteOptions {
    * request. So the function should not call `remove()` itself.
    *
    * If the function runs for 100 ms in one turn of the event loop, further calls wait for later turns, and the
-   * clients take turns. The wait counts towards the 10 s. The server cannot spread the work after an `await`.
+   * clients take turns. The wait does not count towards the 10 s. The server cannot spread the work after an `await`.
    *
    * Default: clients may do nothing in channels, unless the cluster has the option `dev`.
    */

@@ -223,6 +223,11 @@ describe("a slow `authorize`", () => {
     return new ClientChannels(b.cluster.serving, authorize, id, b.connect(id), copyIdentity({}));
   }
 
+  function publish(client: ClientChannels, channel: string, text: string): Promise<string> {
+    const request = { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12) } as const;
+    return client.answer({ ...request, topic: TOPIC.publish, data: encodePublish(channel, text) });
+  }
+
   test("gets a burst of requests over several turns, and another client need not wait for all of them", async () => {
     await using it = await world();
     const [eve, ann] = [clientOf(it, "eve"), clientOf(it, "ann")];
@@ -234,13 +239,37 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.indexOf("news")).toBe(11);
   });
 
-  test("is not called for requests that have waited for 10 seconds", async () => {
+  test("refuses no request because it has waited for more than 10 seconds", async () => {
+    await using it = await world();
+    const clients = [clientOf(it, "ann"), clientOf(it, "bob")];
+    await it.sim.settle(
+      Promise.all(clients.flatMap((client) => numbers(750).map((each) => client.subscribe(each)))),
+    );
+    expect(it.slow.calls.length).toBe(1_500);
+  });
+
+  test("slows down the checks of a URL's channels, so that they do not overload the node", async () => {
+    await using it = await world();
+    const { sim, b, slow } = it;
+    const { requestLoad } = b.cluster.serving.channels;
+    const take = requestLoad.take.bind(requestLoad);
+    let started = 0, waitingMax = 0;
+    requestLoad.take = (...args) => {
+      waitingMax = Math.max(waitingMax, ++started - slow.calls.length);
+      return take(...args);
+    };
+    clientOf(it, "ann").subscribeInitially([], numbers(1_000));
+    await sim.clock.runUntil(() => slow.calls.length === 1_000);
+    expect(waitingMax).toBeLessThan(200);
+  });
+
+  test("is not called for the publications of a closed client that have waited for 10 seconds", async () => {
     await using it = await world();
     const eve = clientOf(it, "eve");
-    const codes = await it.sim.settle(Promise.all(numbers(1_500).map((each) => codeOf(eve.subscribe(each)))));
-    await it.sim.clock.advance(10_000);
-    expect(it.slow.calls.length).toBeLessThan(1_500);
-    expect(new Set(codes.slice(it.slow.calls.length))).toEqual(new Set(["handler-failed"]));
+    const codes = numbers(1_500).map((each) => codeOf(publish(eve, each, "")));
+    eve.ended();
+    expect((await it.sim.settle(Promise.all(codes))).at(-1)).toBe("closed");
+    expect(it.slow.calls.length).toBeLessThan(1_100);
   });
 
   test("still decides on the waiting publications of a closed client, but not on its subscriptions", async () => {
@@ -249,8 +278,7 @@ describe("a slow `authorize`", () => {
     const heard: unknown[] = [];
     it.b.cluster.channel("news").on("message", (data) => heard.push(data));
     const subscriptions = numbers(50).map((each) => codeOf(ann.subscribe(each)));
-    const request = { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12) } as const;
-    const published = ann.answer({ ...request, topic: TOPIC.publish, data: encodePublish("news", "bye") });
+    const published = publish(ann, "news", "bye");
     await it.sim.clock.runUntil(() => it.slow.calls.length > 0);
     const earlier = [...it.slow.calls];
     ann.ended();
