@@ -43,14 +43,16 @@ interface Group {
  */
 export class PacedCalls {
   /**
-   * The total time that the calls of all instances have taken, in ms. It must not count as other work in
-   * `#nextTurn()`, or the calls would keep making their own turns longer.
+   * The total time that all instances have spent on waiting calls within their budgets, including microtasks. It must
+   * not count as other work in `#nextTurn()`, or the instances would keep raising their own and each other's budgets.
    */
-  static #ownMs = 0;
+  static #budgetedMs = 0;
   readonly #clock: Pick<Clock, "now" | "timer">;
   readonly #jobs: PacedJobs;
   /** The queues of waiting calls, by group name. An empty queue stays until its `#serve()` job has ended. */
   readonly #groups = new NameMap<Group>();
+  /** The remaining time of this instance's calls. Only the other instances count it as other work. */
+  #unbudgetedMs = 0;
   #bytes = 0;
   #stopped = false;
 
@@ -69,7 +71,7 @@ export class PacedCalls {
     if (!this.isBehind && this.#jobs.spent < BURST_MS) {
       const ms = this.#timeOf(call);
       this.#jobs.deduct(ms);
-      PacedCalls.#ownMs += ms;
+      this.#unbudgetedMs += ms;
       return "called";
     }
     if (this.#stopped) return "stopped";
@@ -101,16 +103,23 @@ export class PacedCalls {
    */
   #nextTurn(delayMs: number, begin: () => void): Timer {
     const clock = this.#clock;
-    const otherTime = (): number => clock.now() - PacedCalls.#ownMs;
+    const otherTime = (): number => clock.now() - PacedCalls.#budgetedMs - this.#unbudgetedMs;
     const before = otherTime();
     let begunAt: number | undefined;
+    let excessMs = 0;
     const timer = clock.timer(delayMs, () => {
-      this.#jobs.extend(Math.max(Math.min(otherTime() - before, BURST_MS) - TURN_MS, 0));
+      const budgetMs = Math.min(Math.max(otherTime() - before, TURN_MS), BURST_MS);
+      this.#jobs.extend(budgetMs - TURN_MS);
       begunAt = clock.now();
       begin();
+      excessMs = Math.max(this.#jobs.spent - budgetMs, 0);
     });
     // A second timer fires after the calls and their microtasks.
-    clock.timer(delayMs, () => PacedCalls.#ownMs += begunAt === undefined ? 0 : clock.now() - begunAt);
+    clock.timer(delayMs, () => {
+      if (begunAt === undefined) return;
+      PacedCalls.#budgetedMs += clock.now() - begunAt - excessMs;
+      this.#unbudgetedMs += excessMs;
+    });
     return timer;
   }
 

@@ -30,11 +30,11 @@ class ManualLoop {
     return { cancel() {} };
   }
 
-  /** Creates a `PacedCalls` with a long backlog. Each call takes 1 ms, and then `microtaskMs` in a microtask. */
-  addBacklog(microtaskMs = 0): void {
+  /** Creates a `PacedCalls` with a long backlog. Each call takes `callMs`, and then `microtaskMs` in a microtask. */
+  addBacklog({ callMs = 1, microtaskMs = 0 } = {}): void {
     const calls = new PacedCalls(this);
     const run = (): void => {
-      this.time++;
+      this.time += callMs;
       queueMicrotask(() => this.time += microtaskMs);
     };
     for (let count = 0; count < 5_000; count++) {
@@ -64,14 +64,21 @@ test.each([[0, 10], [50, 45], [500, 100]])(
   },
 );
 
-test("the calls of another instance do not count as other work", async () => {
+test("the short calls of another instance do not count as other work", async () => {
   const loop = new ManualLoop();
   for (let count = 0; count < 3; count++) loop.addBacklog();
   expect(await loop.run(1)).toBe(3 * 10);
 });
 
+test("a long call of another instance counts as other work, as far as it exceeds its budget", async () => {
+  const loop = new ManualLoop();
+  loop.addBacklog({ callMs: 80 });
+  loop.addBacklog();
+  expect(await loop.run(0)).toBe(80 + 65);
+});
+
 test("the microtasks of the calls do not count as other work", async () => {
   const loop = new ManualLoop();
-  loop.addBacklog(3);
+  loop.addBacklog({ microtaskMs: 3 });
   expect(await loop.run(1)).toBe(10 * (1 + 3));
 });
