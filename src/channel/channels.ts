@@ -56,8 +56,8 @@ const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
 /**
- * How long the node may spend on invalid `info` values in one turn of the event loop. Checking one object with 60,000
- * properties takes about 14 ms.
+ * How long the node may spend on refusing channel requests in one turn of the event loop. Checking an invalid `info`
+ * with 60,000 properties takes about 14 ms.
  */
 const TURN_REFUSALS_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
@@ -101,8 +101,8 @@ export class Channels {
   readonly rightsBudget: ByteBudget;
   /** Paces the calls of `authorize`, grouped by connectionId. */
   readonly authorizeCalls: PacedCalls;
-  /** The queue for validating each `info` that `authorize` returns: see `TURN_REFUSALS_MS`. */
-  readonly infoChecks: PacedJobs;
+  /** The queue for refusals, and for validating each `info` that `authorize` returns: see `TURN_REFUSALS_MS`. */
+  readonly refusalJobs: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -140,7 +140,7 @@ export class Channels {
     this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.authorizeCalls = new PacedCalls(clock);
-    this.infoChecks = new PacedJobs(clock, TURN_REFUSALS_MS);
+    this.refusalJobs = new PacedJobs(clock, TURN_REFUSALS_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);

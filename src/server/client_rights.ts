@@ -18,6 +18,8 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 
+/** The estimated time that one refusal takes, in ms. */
+const REFUSAL_MS = 0.01;
 /** Stands for the answer of `authorize` if the call was skipped, because the client has ended. */
 const SKIPPED = Symbol();
 
@@ -226,6 +228,7 @@ export class ClientRights {
       answer = await this.#inTurn(action, () => authorize({ identity, kind: "channel", name, action }));
       if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {
+      await this.#paceRefusal();
       throw this.#failure(action, name, thrown);
     }
     if (answer === true) return {};
@@ -235,6 +238,7 @@ export class ClientRights {
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
       return action === "subscribe" ? await this.#grantOf(answer) : {};
     }
+    await this.#paceRefusal();
     if (answer) {
       this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
         connectionId: this.#connectionId,
@@ -272,10 +276,15 @@ export class ClientRights {
     return withDeadline(clock, () => answer, { unref: true });
   }
 
+  /** Spreads refusals over turns of the event loop. If a database hangs, thousands of calls time out together. */
+  #paceRefusal(): Promise<void> {
+    return this.#serving.channels.refusalJobs.spend(REFUSAL_MS, this);
+  }
+
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
   async #grantOf(options: MemberOptions): Promise<Grant> {
     const { clock, channels } = this.#serving;
-    const result = await channels.infoChecks.call<Grant | { error: unknown }>(() => {
+    const result = await channels.refusalJobs.call<Grant | { error: unknown }>(() => {
       const startedAt = clock.now();
       try {
         return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: 0 };

@@ -104,7 +104,7 @@ export interface Serving {
     | "requestLoad"
     | "rightsBudget"
     | "authorizeCalls"
-    | "infoChecks"
+    | "refusalJobs"
     | "isFull"
     | "isSubscribed"
   >;

@@ -83,6 +83,26 @@ function expiryOf(
 }
 
 describe("a client", () => {
+  test.each(["handler-failed", "unauthorized"])(
+    "gets `%s` over several turns if thousands of calls of authorize end at the same time",
+    async (code) => {
+      const { promise: answer, resolve } = Promise.withResolvers<boolean>();
+      await using it = await world(() => answer);
+      const turns: number[] = [];
+      let count = 0;
+      const codes = Array.from({ length: 3_000 }, async (_, index) => {
+        const refusal = await codeOf(it.channels.subscribe(`news:${index}`));
+        if (count++ === 0) it.node.clock.timer(0, () => void (turns.push(count), count = 0));
+        return refusal;
+      });
+      await it.sim.clock.advance(1_000);
+      if (code === "unauthorized") resolve(false);
+      expect(new Set(await it.sim.settle(Promise.all(codes)))).toEqual(new Set([code]));
+      await it.sim.clock.advance(1);
+      expect(turns.length).toBeGreaterThan(1);
+    },
+  );
+
   test("authorize can read identity.userId even if userId is a getter", async () => {
     class Login {
       readonly #name = "eve";
