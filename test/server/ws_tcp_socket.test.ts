@@ -28,3 +28,13 @@ test("short messages behind a long one do not wait for each other's writes", () 
   callbacks[1]?.();
   expect([batch, socket.bufferedBytes]).toEqual([[97, 7, 0xc3, 0xa9], 0]);
 });
+
+test("a long binary message that waits in the socket does not keep its whole packet in memory", () => {
+  const kept: number[] = [];
+  const send = (data: Uint8Array) => kept.push(data.buffer.byteLength);
+  const webSocket = { readyState: 1, OPEN: 1, bufferedAmount: 1, send } as unknown as WebSocket;
+  const tcp = { cork() {}, uncork() {}, writableLength: 1 };
+  const packet = new Uint8Array(65_536);
+  tcpSockets(Infinity)(webSocket, tcp as unknown as TcpSocket).send(packet.subarray(0, 20_000));
+  expect(kept).toEqual([20_000]);
+});

@@ -63,8 +63,10 @@ class TcpWsSocket extends WsSocket {
     const frame = this.#shared.frames.of(data, this.#hasBacklog);
     // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `tcp`
     // synchronously.
-    if (frame === undefined) this.webSocket.send(data, this.written);
-    else this.tcp.write(frame, this.written);
+    if (frame !== undefined) this.tcp.write(frame, this.written);
+    else if (this.#hasBacklog && typeof data !== "string") {
+      this.webSocket.send(compactBytes(data), this.written);
+    } else this.webSocket.send(data, this.written);
   }
 
   protected override watchControlFrames(): boolean {
