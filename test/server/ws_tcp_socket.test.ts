@@ -29,12 +29,13 @@ test("short messages behind a long one do not wait for each other's writes", () 
   expect([batch, socket.bufferedBytes]).toEqual([[97, 7, 0xc3, 0xa9], 0]);
 });
 
-test("a long binary message that waits in the socket does not keep its whole packet in memory", () => {
-  const kept: number[] = [];
-  const send = (data: Uint8Array) => kept.push(data.buffer.byteLength);
+test("a long binary message that waits in sockets is copied out of its packet, once for all of them", () => {
+  const kept = new Set<ArrayBufferLike>();
+  const send = (data: Uint8Array) => kept.add(data.buffer);
   const webSocket = { readyState: 1, OPEN: 1, bufferedAmount: 1, send } as unknown as WebSocket;
-  const tcp = { cork() {}, uncork() {}, writableLength: 1 };
-  const packet = new Uint8Array(65_536);
-  tcpSockets(Infinity)(webSocket, tcp as unknown as TcpSocket).send(packet.subarray(0, 20_000));
-  expect(kept).toEqual([20_000]);
+  const tcp = { cork() {}, uncork() {}, writableLength: 1 } as unknown as TcpSocket;
+  const wrap = tcpSockets(Infinity);
+  const message = new Uint8Array(65_536).subarray(0, 20_000);
+  for (let count = 0; count < 3; count++) wrap(webSocket, tcp).send(message);
+  expect([...kept].map(({ byteLength }) => byteLength)).toEqual([20_000]);
 });

@@ -64,9 +64,7 @@ class TcpWsSocket extends WsSocket {
     // Mixing `send()` and `write()` cannot reorder messages, because the ws package writes to `tcp`
     // synchronously.
     if (frame !== undefined) this.tcp.write(frame, this.written);
-    else if (this.#hasBacklog && typeof data !== "string") {
-      this.webSocket.send(compactBytes(data), this.written);
-    } else this.webSocket.send(data, this.written);
+    else this.webSocket.send(this.#hasBacklog ? this.#shared.frames.compact(data) : data, this.written);
   }
 
   protected override watchControlFrames(): boolean {
@@ -120,6 +118,8 @@ class Frames {
   /** The cache has two entries, because a publication has one form for SDK clients and one for plain clients. */
   #latest: Framed | undefined = undefined;
   #previous: Framed | undefined = undefined;
+  /** The results of `compact()`. */
+  readonly #copies = new Map<Bytes, Bytes>();
 
   /**
    * Returns the frame of a message. Returns undefined if the ws package should encode it.
@@ -134,12 +134,21 @@ class Frames {
     return framed.frame;
   }
 
+  /** Like `compactBytes()`, but all sockets that get the message share one copy. */
+  compact(data: string | Bytes): string | Bytes {
+    if (typeof data === "string") return data;
+    const copy = this.#copies.get(data) ?? compactBytes(data);
+    this.#copies.set(data, copy);
+    return copy;
+  }
+
   /**
    * Clears the cache. Must be called before a socket is flushed: after the flush, the sender may
    * refill the same array, and the cache would return a stale frame for it.
    */
   forget(): void {
     this.#latest = this.#previous = undefined;
+    if (this.#copies.size > 0) this.#copies.clear();
   }
 
   #framed(data: string | Bytes): Framed {
