@@ -99,7 +99,7 @@ export class Channels {
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
-  /** Paces the calls of `authorize`, grouped by connectionId. */
+  /** Paces the calls of `authorize`. Clients take turns. */
   readonly authorizeCalls: PacedCalls;
   /** The queue for refusals, and for validating each `info` that `authorize` returns: see `TURN_REFUSALS_MS`. */
   readonly refusalJobs: PacedJobs;
@@ -370,16 +370,9 @@ export class Channels {
     return this.#confirmed(name);
   }
 
-  /**
-   * Runs a job that starts one subscription per step. All clients of this node share one budget per turn. While calls
-   * of `authorize` are waiting, only one step runs per turn, or the waiting requests would overload the node.
-   */
-  paceSubscriptions(job: Iterator<void, void>): void {
-    const next = (): IteratorResult<number, void> =>
-      job.next().done === true
-        ? { done: true, value: undefined }
-        : { value: this.authorizeCalls.isBehind ? TURN_SUBSCRIPTIONS : 1 };
-    this.#subscriptionJobs.run({ next });
+  /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */
+  paceSubscriptions(job: Job): void {
+    this.#subscriptionJobs.run(job);
   }
 
   /**

@@ -51,7 +51,7 @@ export class PacedCalls {
   readonly #jobs: PacedJobs;
   /** The queues of waiting calls, by group name. An empty queue stays until its `#serve()` job has ended. */
   readonly #groups = new NameMap<Group>();
-  /** The remaining time of this instance's calls. Only the other instances count it as other work. */
+  /** The time of this instance's immediate calls and budget overruns. Only other instances count it as other work. */
   #unbudgetedMs = 0;
   #bytes = 0;
   #stopped = false;

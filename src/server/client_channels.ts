@@ -7,7 +7,7 @@ import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { OrderedNameMap } from "../lib/name_map.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
+import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
@@ -118,27 +118,39 @@ export class ClientChannels {
    */
   async #paced<Item>(channels: readonly Item[], start: (channel: Item) => Promise<void>): Promise<void> {
     const results = channels.slice(0, UNPACED_CHANNELS).map(start);
+    const startAndKeep = (channel: Item): Promise<void> => {
+      const result = start(channel);
+      results.push(result);
+      return result;
+    };
     const rest = channels.slice(UNPACED_CHANNELS);
     if (rest.length > 0) {
       if (++this.#pacedJobs > PACED_JOBS_MAX) this.#close(CLOSE.internal, "the node is overloaded");
       await new Promise<void>((resolve) => {
-        const job = this.#startEach(rest, (channel) => void results.push(start(channel)), resolve);
-        this.#serving.channels.paceSubscriptions(job);
+        this.#serving.channels.paceSubscriptions(this.#startEach(rest, startAndKeep, resolve));
       });
       this.#pacedJobs--;
     }
     await Promise.all(results);
   }
 
+  /**
+   * While `authorize` is behind, keeps at most `UNPACED_CHANNELS` checks pending. Otherwise, the waiting checks would
+   * overload the node.
+   */
   *#startEach<Item>(
     channels: readonly Item[],
-    start: (channel: Item) => void,
+    start: (channel: Item) => Promise<void>,
     done: () => void,
-  ): Iterator<void, void> {
+  ): Job {
+    const { authorizeCalls } = this.#serving.channels;
+    let pending = 0;
     for (const channel of channels) {
+      while (pending >= UNPACED_CHANNELS && authorizeCalls.isBehind && !this.#hasEnded) yield 1;
       if (this.#hasEnded) break;
-      start(channel);
-      yield;
+      pending++;
+      void start(channel).then(() => pending--);
+      yield 1;
     }
     done();
   }

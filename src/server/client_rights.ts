@@ -129,7 +129,7 @@ export class ClientRights {
     checkChannelName(channel);
     const salted = saltedKey(channel);
     const key = keyOf(action, salted);
-    const deadline = this.#serving.clock.now() + DECISION_MS_MAX;
+    let deadline: number | undefined;
     const refuse = (error: unknown): never => {
       onRefused?.(error);
       throw error;
@@ -167,7 +167,8 @@ export class ClientRights {
         refuse(this.#failure(action, channel, cause));
       }
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
-      // a deadline, this loop would never end.
+      // a deadline, this loop would never end. It starts at the first stale answer, which may have been queued for long.
+      deadline ??= this.#serving.clock.now() + DECISION_MS_MAX;
       if (this.#serving.clock.now() > deadline) {
         const cause = new Error(`no answer for the latest credentials within ${DECISION_MS_MAX} ms`);
         refuse(this.#failure(action, channel, cause));
@@ -225,7 +226,7 @@ export class ClientRights {
     try {
       // Copying the identity and the answer runs their getters, which may throw.
       const identity = withConnectionId(this.#identity, this.#connectionId);
-      answer = await this.#inTurn(action, () => authorize({ identity, kind: "channel", name, action }));
+      answer = await this.#inTurn(action, name, () => authorize({ identity, kind: "channel", name, action }));
       if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {
       await this.#paceRefusal();
@@ -250,13 +251,13 @@ export class ClientRights {
   }
 
   /**
-   * Resolves with the answer of `decide`, which runs in a microtask or in a later turn. The deadline starts only then.
-   * If the wait counted, a crowd of clients could keep timing out and reconnecting, and none would finish.
+   * Resolves with the answer of `decide`, which runs in a microtask or in a later turn. `DECISION_MS_MAX` counts from
+   * that moment. If the time in the queue counted, a crowd of clients could keep timing out and reconnecting.
    *
-   * Once the client has ended, only its recent publications still need an answer. Other calls are skipped, so that
-   * they do not delay the client's next connection.
+   * Once the client has ended, only publications that have waited less than `DECISION_MS_MAX` still get an answer.
+   * Other calls are skipped, so that they do not delay the client's next connection.
    */
-  async #inTurn(action: Action, decide: () => unknown): Promise<unknown> {
+  async #inTurn(action: Action, channel: string, decide: () => unknown): Promise<unknown> {
     const { clock, channels } = this.#serving;
     const recentUntil = clock.now() + DECISION_MS_MAX;
     let answer: unknown = SKIPPED;
@@ -267,7 +268,10 @@ export class ClientRights {
     // The application's code must not run before the caller has cached the pending right.
     await Promise.resolve();
     const call = { run, bytes: 0, deadline: Infinity };
-    if (await channels.authorizeCalls.add(this.#connectionId, call) === "full") {
+    // Checks of existing subscriptions have their own queue, so that the client's other requests do not delay a refusal.
+    const isRecheck = action !== "publish" && channels.isSubscribed(this.#connectionId, channel);
+    const group = `${isRecheck ? "recheck" : "request"} ${this.#connectionId}`;
+    if (await channels.authorizeCalls.add(group, call) === "full") {
       throw new FlotillaError(
         "backpressure",
         "cannot call authorize: too many calls are waiting; make it faster",

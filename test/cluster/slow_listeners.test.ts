@@ -6,18 +6,20 @@ import { ClientChannels } from "../../src/server/client_channels.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
-/** Records the calls of a listener or handler, and makes each of them take 10 ms on its node's clock. */
+/** Records the calls of a listener or handler, and makes each of them take `callMs` on its node's clock. */
 class SlowCode {
   readonly calls: string[] = [];
   /** The number of calls in each turn of the event loop. */
   readonly turns: number[] = [];
+  /** May be changed only before the first call. */
+  callMs = 10;
   readonly #node: SimClusterNode;
   #turnCalls = 0;
 
   constructor(node: SimClusterNode) {
     this.#node = node;
     const now = node.clock.now.bind(node.clock);
-    node.clock.now = () => now() + 10 * this.calls.length;
+    node.clock.now = () => now() + this.callMs * this.calls.length;
   }
 
   readonly run = (data: string | Uint8Array): void => {
@@ -261,6 +263,39 @@ describe("a slow `authorize`", () => {
     clientOf(it, "ann").subscribeInitially([], numbers(1_000));
     await sim.clock.runUntil(() => slow.calls.length === 1_000);
     expect(waitingMax).toBeLessThan(200);
+  });
+
+  test("gives the channels of a URL their share of the calls, even if another client has a backlog", async () => {
+    await using it = await world();
+    it.slow.callMs = 1;
+    const eve = clientOf(it, "eve");
+    for (const each of numbers(900)) void codeOf(eve.subscribe(`eve ${each}`));
+    await it.sim.clock.runUntil(() => it.slow.calls.length > 0);
+    const clients = numbers(10).map((id) => clientOf(it, id));
+    for (const client of clients) client.subscribeInitially([], numbers(60));
+    await it.sim.clock.runUntil(() =>
+      it.slow.calls.filter((name) => name === "59").length === clients.length
+    );
+    expect(it.slow.calls.filter((name) => name.startsWith("eve")).length).toBeLessThan(300);
+  });
+
+  test("checks a subscription after a renewal before the client's other waiting requests", async () => {
+    await using it = await world();
+    const eve = clientOf(it, "eve");
+    await it.sim.settle(eve.subscribe("secret"));
+    for (const each of numbers(500)) void codeOf(publish(eve, each, ""));
+    await it.sim.clock.runUntil(() => it.slow.calls.length > 1);
+    await it.sim.settle(eve.renewed(copyIdentity({})));
+    expect(it.slow.calls.lastIndexOf("secret")).toBeLessThan(50);
+  });
+
+  test("refuses no waiting request because the client has renewed its credentials", async () => {
+    await using it = await world();
+    const clients = [clientOf(it, "ann"), clientOf(it, "bob")];
+    const codes = clients.flatMap((client) => numbers(750).map((each) => codeOf(publish(client, each, ""))));
+    await it.sim.clock.runUntil(() => it.slow.calls.length > 0);
+    for (const client of clients) void client.renewed(copyIdentity({}));
+    expect(await it.sim.settle(Promise.all(codes))).not.toContain("handler-failed");
   });
 
   test("is not called for the publications of a closed client that have waited for 10 seconds", async () => {

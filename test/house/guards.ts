@@ -697,7 +697,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client blocks a node with a burst of requests for a slow `authorize`",
     file: "src/server/client_rights.ts",
-    guard: "await channels.authorizeCalls.add(this.#connectionId, call)",
+    guard: "await channels.authorizeCalls.add(group, call)",
     instead: "call.run()",
     testFile: "test/cluster/slow_listeners.test.ts",
     testName: "gets a burst of requests over several turns, and another client need not wait for all of them",
