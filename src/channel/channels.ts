@@ -101,7 +101,7 @@ export class Channels {
   readonly rightsBudget: ByteBudget;
   /** Paces the calls of `authorize`. Clients take turns. */
   readonly authorizeCalls: PacedCalls;
-  /** The queue for refusals, and for validating each `info` that `authorize` returns: see `TURN_REFUSALS_MS`. */
+  /** Paces the refusals of channel requests, and the validation of each `info` that `authorize` returns. */
   readonly refusalJobs: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;

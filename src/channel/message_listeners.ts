@@ -9,7 +9,7 @@ import type { MessageInfo } from "./contract.ts";
 export type MessageListener = (data: string | Bytes, info: MessageInfo) => void;
 
 interface Group {
-  /** Logs the listeners' exceptions and rejected promises. Its only event is named after the audience. */
+  /** Calls the listeners and logs their errors. Uses the audience as the event name, so that the log shows it. */
   readonly emitter: Emitter<Record<string, Parameters<MessageListener>>>;
   readonly release: () => void;
 }

@@ -135,8 +135,8 @@ export class ClientChannels {
   }
 
   /**
-   * While `authorize` is behind, keeps at most `UNPACED_CHANNELS` checks pending. Otherwise, the waiting checks would
-   * overload the node.
+   * Starts one check per step. While calls of `authorize` are queued, pauses as long as `UNPACED_CHANNELS` of its own
+   * checks are pending. Otherwise, the waiting checks would overload the node.
    */
   *#startEach<Item>(
     channels: readonly Item[],

@@ -167,7 +167,8 @@ export class ClientRights {
         refuse(this.#failure(action, channel, cause));
       }
       // If the client renews its credentials faster than `authorize` answers, every answer is stale. Without
-      // a deadline, this loop would never end. It starts at the first stale answer, which may have been queued for long.
+      // a deadline, this loop would never end. The deadline starts at the first stale answer, so that the first
+      // call's time in the queue does not count.
       deadline ??= this.#serving.clock.now() + DECISION_MS_MAX;
       if (this.#serving.clock.now() > deadline) {
         const cause = new Error(`no answer for the latest credentials within ${DECISION_MS_MAX} ms`);

@@ -241,7 +241,7 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.indexOf("news")).toBe(11);
   });
 
-  test("refuses no request because it has waited for more than 10 seconds", async () => {
+  test("still grants requests that have waited for more than 10 seconds", async () => {
     await using it = await world();
     const clients = [clientOf(it, "ann"), clientOf(it, "bob")];
     await it.sim.settle(
@@ -289,7 +289,7 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.lastIndexOf("secret")).toBeLessThan(50);
   });
 
-  test("refuses no waiting request because the client has renewed its credentials", async () => {
+  test("still grants the waiting requests of a client that renews its credentials", async () => {
     await using it = await world();
     const clients = [clientOf(it, "ann"), clientOf(it, "bob")];
     const codes = clients.flatMap((client) => numbers(750).map((each) => codeOf(publish(client, each, ""))));

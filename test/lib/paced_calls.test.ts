@@ -70,7 +70,7 @@ test("the short calls of another instance do not count as other work", async () 
   expect(await loop.run(1)).toBe(3 * 10);
 });
 
-test("a long call of another instance counts as other work, as far as it exceeds its budget", async () => {
+test("if another instance exceeds its budget, the excess counts as other work", async () => {
   const loop = new ManualLoop();
   loop.addBacklog({ callMs: 80 });
   loop.addBacklog();

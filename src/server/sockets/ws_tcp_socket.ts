@@ -118,7 +118,7 @@ class Frames {
   /** The cache has two entries, because a publication has one form for SDK clients and one for plain clients. */
   #latest: Framed | undefined = undefined;
   #previous: Framed | undefined = undefined;
-  /** The results of `compact()`. */
+  /** Maps each long message to the copy that `compact()` has made of it. */
   readonly #copies = new Map<Bytes, Bytes>();
 
   /**
