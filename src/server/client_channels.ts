@@ -118,16 +118,11 @@ export class ClientChannels {
    */
   async #paced<Item>(channels: readonly Item[], start: (channel: Item) => Promise<void>): Promise<void> {
     const results = channels.slice(0, UNPACED_CHANNELS).map(start);
-    const startAndKeep = (channel: Item): Promise<void> => {
-      const result = start(channel);
-      results.push(result);
-      return result;
-    };
     const rest = channels.slice(UNPACED_CHANNELS);
     if (rest.length > 0) {
       if (++this.#pacedJobs > PACED_JOBS_MAX) this.#close(CLOSE.internal, "the node is overloaded");
       await new Promise<void>((resolve) => {
-        this.#serving.channels.paceSubscriptions(this.#startEach(rest, startAndKeep, resolve));
+        this.#serving.channels.paceSubscriptions(this.#startEach(rest, start, results, resolve));
       });
       this.#pacedJobs--;
     }
@@ -135,12 +130,13 @@ export class ClientChannels {
   }
 
   /**
-   * Starts one check per step. While calls of `authorize` are queued, pauses as long as `UNPACED_CHANNELS` of its own
-   * checks are pending. Otherwise, the waiting checks would overload the node.
+   * Starts one check per step, and adds its promise to `results`. While calls of `authorize` are queued, the job keeps
+   * at most `UNPACED_CHANNELS` checks pending. Otherwise, the waiting checks would overload the node.
    */
   *#startEach<Item>(
     channels: readonly Item[],
     start: (channel: Item) => Promise<void>,
+    results: Promise<void>[],
     done: () => void,
   ): Job {
     const { authorizeCalls } = this.#serving.channels;
@@ -149,7 +145,9 @@ export class ClientChannels {
       while (pending >= UNPACED_CHANNELS && authorizeCalls.isBehind && !this.#hasEnded) yield 1;
       if (this.#hasEnded) break;
       pending++;
-      void start(channel).then(() => pending--);
+      const result = start(channel);
+      results.push(result);
+      void result.then(() => pending--);
       yield 1;
     }
     done();
