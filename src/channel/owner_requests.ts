@@ -15,7 +15,10 @@ export interface OwnerRequestsContext extends Omit<NodeRequestsContext, "port"> 
   readonly missingHost: (silentPeers: readonly string[]) => string | undefined;
 }
 
-/** Sends requests about a connection to the node that owns it. Handlers must throw `noConnection()` if the connection is gone. */
+/**
+ * Sends requests about a connection to the node that owns it. Handlers must throw `noConnection()` if the connection
+ * is gone.
+ */
 export class OwnerRequests {
   readonly #context: OwnerRequestsContext;
   readonly #requests: ChannelRequests;

@@ -20,7 +20,7 @@ const STALE_ANSWERS_MAX = 10;
 
 /** The estimated time that one refusal takes, in ms. */
 const REFUSAL_MS = 0.01;
-/** Stands for the answer of `authorize` if the call was skipped, because the client has ended. */
+/** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
 const SKIPPED = Symbol();
 
 type Action = ChannelAccess["action"];
@@ -281,7 +281,7 @@ export class ClientRights {
     return withDeadline(clock, () => answer, { unref: true });
   }
 
-  /** Spreads refusals over turns of the event loop. If a database hangs, thousands of calls time out together. */
+  /** Spreads refusals over turns of the event loop, because thousands of calls can time out together if `authorize` hangs. */
   #paceRefusal(): Promise<void> {
     return this.#serving.channels.refusalJobs.spend(REFUSAL_MS, this);
   }

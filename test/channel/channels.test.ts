@@ -573,7 +573,7 @@ describe("channels", () => {
     }
     expect(heard).toEqual(["first 0", "second 0", "second 1"]);
     await sim.clock.advance(2_000);
-    // A publication for node b would now go unanswered.
+    // If node a still sent publications to node b, this partition would make `unknown` 1.
     sim.hub.partition([["b"]]);
     expect(await sim.settle(a.cluster.channel("news").publish("2"))).toEqual({ connections: 0, unknown: 0 });
   });

@@ -279,7 +279,7 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.filter((name) => name.startsWith("eve")).length).toBeLessThan(300);
   });
 
-  test("checks a subscription after a renewal before the client's other waiting requests", async () => {
+  test("rechecks a subscription after a renewal without waiting for the client's other requests", async () => {
     await using it = await world();
     const eve = clientOf(it, "eve");
     await it.sim.settle(eve.subscribe("secret"));
@@ -307,7 +307,7 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.length).toBeLessThan(1_100);
   });
 
-  test("still decides on the waiting publications of a closed client, but not on its subscriptions", async () => {
+  test("is still called for the waiting publications of a closed client, but not for its subscriptions", async () => {
     await using it = await world();
     const ann = clientOf(it, "ann");
     const heard: unknown[] = [];

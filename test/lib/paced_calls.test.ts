@@ -54,7 +54,7 @@ class ManualLoop {
   }
 }
 
-// The timer is set after the first round of 5 ms, so the measured time of the other work is that much too short.
+// The calls get 45 ms instead of 50, because the measurement starts after their first round of 5 ms.
 test.each([[0, 10], [50, 45], [500, 100]])(
   "if other work takes %d ms in each turn, the waiting calls get %d ms",
   async (otherMs, expectedMs) => {
