@@ -99,7 +99,7 @@ export class Channels {
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
-  /** Paces the calls of `authorize`. Clients take turns. */
+  /** Paces the calls of `authorize`. Clients take turns. Only `requestLoad` limits the number of waiting calls. */
   readonly authorizeCalls: PacedCalls;
   /** Paces the refusals of channel requests, and the validation of each `info` that `authorize` returns. */
   readonly refusalJobs: PacedJobs;
@@ -139,7 +139,7 @@ export class Channels {
     this.#presenceListeners = new PresenceListeners(logger);
     this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
-    this.authorizeCalls = new PacedCalls(clock);
+    this.authorizeCalls = new PacedCalls(clock, Infinity);
     this.refusalJobs = new PacedJobs(clock, TURN_REFUSALS_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);

@@ -12,7 +12,7 @@ const BURST_MS = 100;
 const TURN_MS = 10;
 /** How much time each group gets in one round, in ms. A group that has used more skips the next rounds. */
 const ROUND_MS = 5;
-/** The memory for all waiting calls, in bytes. A single group can use half of it: see `#hasRoom()`. */
+/** The default memory for all waiting calls, in bytes. A single group can use half of it: see `#hasRoom()`. */
 const BYTES_MAX = 67_108_864;
 /** The approximate memory that a waiting call takes in addition to its payload. */
 const CALL_BYTES = 1_024;
@@ -48,6 +48,7 @@ export class PacedCalls {
    */
   static #budgetedMs = 0;
   readonly #clock: Pick<Clock, "now" | "timer">;
+  readonly #bytesMax: number;
   readonly #jobs: PacedJobs;
   /** The queues of waiting calls, by group name. An empty queue stays until its `#serve()` job has ended. */
   readonly #groups = new NameMap<Group>();
@@ -56,8 +57,9 @@ export class PacedCalls {
   #bytes = 0;
   #stopped = false;
 
-  constructor(clock: Pick<Clock, "now" | "timer">) {
+  constructor(clock: Pick<Clock, "now" | "timer">, bytesMax: number = BYTES_MAX) {
     this.#clock = clock;
+    this.#bytesMax = bytesMax;
     this.#jobs = new PacedJobs({ timer: (delayMs, fire) => this.#nextTurn(delayMs, fire) }, TURN_MS);
   }
 
@@ -151,7 +153,7 @@ export class PacedCalls {
 
   /** A group may grow only while it uses less memory than is free. So a full group leaves room for the others. */
   #hasRoom(group: Group): boolean {
-    return group.bytes < BYTES_MAX - this.#bytes;
+    return group.bytes < this.#bytesMax - this.#bytes;
   }
 
   #count(group: Group, bytes: number): void {

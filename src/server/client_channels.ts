@@ -48,8 +48,13 @@ interface Wish {
   grant?: Grant;
   /** The value of `grant` when the subscription was last updated. */
   applied?: Grant;
-  /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
+  /** Set until the latest check of the subscription has granted or refused it, and resolved at that time. */
   decision?: PromiseWithResolvers<void> | undefined;
+}
+
+/** A channel that `#paced()` checks. */
+interface PacedItem {
+  readonly channel: string;
 }
 
 /** A client's unanswered requests for the member list of one channel. */
@@ -109,16 +114,20 @@ export class ClientChannels {
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
     for (const channel of inIdentity) void this.#closeIfFailed(this.subscribe(channel));
-    void this.#paced(inUrl, (channel) => this.#closeIfFailed(this.#subscribeCounted(channel)));
+    const items = inUrl.map((channel) => ({ channel }));
+    void this.#paced(items, ({ channel }) => this.#closeIfFailed(this.#subscribeCounted(channel)));
   }
 
   /**
    * Calls `start` for each channel, spread over turns of the event loop, and waits for all results. Skips the
    * remaining channels once the client has ended. `start` must not reject.
    */
-  async #paced<Item>(channels: readonly Item[], start: (channel: Item) => Promise<void>): Promise<void> {
-    const results = channels.slice(0, UNPACED_CHANNELS).map(start);
-    const rest = channels.slice(UNPACED_CHANNELS);
+  async #paced<Item extends PacedItem>(
+    items: readonly Item[],
+    start: (channel: Item) => Promise<void>,
+  ): Promise<void> {
+    const results = items.slice(0, UNPACED_CHANNELS).map(start);
+    const rest = items.slice(UNPACED_CHANNELS);
     if (rest.length > 0) {
       if (++this.#pacedJobs > PACED_JOBS_MAX) this.#close(CLOSE.internal, "the node is overloaded");
       await new Promise<void>((resolve) => {
@@ -133,21 +142,21 @@ export class ClientChannels {
    * Starts one check per step, and adds its promise to `results`. While calls of `authorize` are queued, the job keeps
    * at most `UNPACED_CHANNELS` checks pending. Otherwise, the waiting checks would overload the node.
    */
-  *#startEach<Item>(
-    channels: readonly Item[],
+  *#startEach<Item extends PacedItem>(
+    items: readonly Item[],
     start: (channel: Item) => Promise<void>,
     results: Promise<void>[],
     done: () => void,
   ): Job {
     const { authorizeCalls } = this.#serving.channels;
     let pending = 0;
-    for (const channel of channels) {
+    for (const item of items) {
       while (pending >= UNPACED_CHANNELS && authorizeCalls.isBehind && !this.#hasEnded) yield 1;
       if (this.#hasEnded) break;
+      results.push(start(item));
       pending++;
-      const result = start(channel);
-      results.push(result);
-      void result.then(() => pending--);
+      // Waits only for the decision. The result also needs the confirmation of all peers, and one may have crashed.
+      void Promise.resolve(this.#subscribed.get(item.channel)?.decision?.promise).then(() => pending--);
       yield 1;
     }
     done();
@@ -322,7 +331,6 @@ export class ClientChannels {
     // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel.
     // The `presence` permission is therefore checked even if a later request does not ask for presence.
     wish.presence ||= presence;
-    wish.decision = Promise.withResolvers();
     const undo = (): void => {
       if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
     };
@@ -345,7 +353,8 @@ export class ClientChannels {
    * `ClientRights.check`.
    */
   async #enter(channel: string, wish: Wish, onRefused: OnRefused, pause?: Promise<void>): Promise<void> {
-    const { presence, decision } = wish;
+    const { presence } = wish;
+    const decision = wish.decision = Promise.withResolvers();
     try {
       if (pause !== undefined) await pause;
       wish.grant = await this.#rights.check("subscribe", channel, onRefused);
@@ -354,7 +363,7 @@ export class ClientChannels {
         await this.#serving.channels.paceWatch(this.#sink, channel, () => this.#isWanted(channel, wish));
       }
     } finally {
-      decision?.resolve();
+      decision.resolve();
       if (wish.decision === decision) wish.decision = undefined;
     }
     if (!this.#isWanted(channel, wish)) return;
@@ -398,26 +407,26 @@ export class ClientChannels {
    * reconnects and subscribes again. The SDK would not retry if only the subscription were ended.
    */
   async renewed(identity: IdentityCopy, removed: Iterable<string> = []): Promise<void> {
-    const earlier: [string, Wish][] = [], added: [string, Wish][] = [];
+    const earlier: { channel: string; wish: Wish }[] = [], added: typeof earlier = [];
     for (const [channel, wish] of this.#subscribed) {
       if (wish.requests > 0 || this.#serving.channels.isSubscribed(this.#connectionId, channel)) {
-        earlier.push([channel, wish]);
+        earlier.push({ channel, wish });
         continue;
       }
       // An earlier identity listed this channel, but the client has not entered it, for example because of
       // `connectionChannelsMax`.
-      if (Object.hasOwn(identity.channels ?? {}, channel)) added.push([channel, wish]);
+      if (Object.hasOwn(identity.channels ?? {}, channel)) added.push({ channel, wish });
       else this.#subscribed.delete(channel);
     }
     for (const channel of this.#rights.renew(identity, removed)) {
-      if (!this.#subscribed.has(channel)) added.push([channel, this.#wishFor(channel)]);
+      if (!this.#subscribed.has(channel)) added.push({ channel, wish: this.#wishFor(channel) });
       // A full node never refuses the channels of an identity.
       this.#wishFor(channel).isExtra = false;
     }
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
-      await this.#paced(wishes, ([channel, wish]) => this.#enterOrRevoke(channel, wish));
+      await this.#paced(wishes, ({ channel, wish }) => this.#enterOrRevoke(channel, wish));
     }
   }
 

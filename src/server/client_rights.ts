@@ -140,7 +140,8 @@ export class ClientRights {
       const waiting = this.#startWaiting(salted);
       const { revocations } = waiting;
       const renewals = this.#renewals;
-      const right = this.#rights.get(key) ?? { grant: this.#ask(action, channel), bytes: RIGHT_BYTES };
+      const cached = this.#rights.get(key);
+      const right = cached ?? { grant: this.#ask(action, channel), bytes: RIGHT_BYTES };
       this.#cache(key, right, right.bytes);
       try {
         const granted = await right.grant;
@@ -153,6 +154,8 @@ export class ClientRights {
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#forget(key);
         this.#trim();
+        // `#ask()` has paced only one refusal, but any number of checks can share its call.
+        if (cached !== undefined) await this.#paceRefusal();
         // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
@@ -234,13 +237,13 @@ export class ClientRights {
       throw this.#failure(action, name, thrown);
     }
     if (answer === true) return {};
-    if (answer === SKIPPED) {
-      throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
-    }
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
       return action === "subscribe" ? await this.#grantOf(answer) : {};
     }
     await this.#paceRefusal();
+    if (answer === SKIPPED) {
+      throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
+    }
     if (answer) {
       this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
         connectionId: this.#connectionId,
@@ -272,13 +275,8 @@ export class ClientRights {
     // Checks of existing subscriptions have their own queue, so that the client's other requests do not delay a refusal.
     const isRecheck = action !== "publish" && channels.isSubscribed(this.#connectionId, channel);
     const group = `${isRecheck ? "recheck" : "request"} ${this.#connectionId}`;
-    if (await channels.authorizeCalls.add(group, call) === "full") {
-      throw new FlotillaError(
-        "backpressure",
-        "cannot call authorize: too many calls are waiting; make it faster",
-      );
-    }
-    return withDeadline(clock, () => answer, { unref: true });
+    await channels.authorizeCalls.add(group, call);
+    return answer === SKIPPED ? answer : withDeadline(clock, () => answer, { unref: true });
   }
 
   /** Spreads refusals over turns of the event loop, because thousands of calls can time out together if `authorize` hangs. */

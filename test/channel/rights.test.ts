@@ -83,15 +83,15 @@ function expiryOf(
 }
 
 describe("a client", () => {
-  test.each(["handler-failed", "unauthorized"])(
-    "gets `%s` over several turns if thousands of calls of authorize end at the same time",
-    async (code) => {
+  test.each([["handler-failed", 3_000], ["unauthorized", 3_000], ["handler-failed", 1]])(
+    "gets `%s` over several turns if 3,000 requests for %d channels are refused at the same time",
+    async (code, channels) => {
       const { promise: answer, resolve } = Promise.withResolvers<boolean>();
       await using it = await world(() => answer);
       const turns: number[] = [];
       let count = 0;
       const codes = Array.from({ length: 3_000 }, async (_, index) => {
-        const refusal = await codeOf(it.channels.subscribe(`news:${index}`));
+        const refusal = await codeOf(it.channels.subscribe(`news:${index % channels}`));
         if (count++ === 0) it.node.clock.timer(0, () => void (turns.push(count), count = 0));
         return refusal;
       });

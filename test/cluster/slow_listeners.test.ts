@@ -241,6 +241,14 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.indexOf("news")).toBe(11);
   });
 
+  test("has a queue without a memory limit of its own, because the node already limits the requests", async () => {
+    await using it = await world();
+    const { authorizeCalls } = it.b.cluster.serving.channels;
+    const call = { run: () => it.slow.run(""), bytes: 100_000_000, deadline: Infinity };
+    const outcomes = numbers(15).map((each) => authorizeCalls.add(each, call));
+    expect(await it.sim.settle(Promise.all(outcomes))).not.toContain("full");
+  });
+
   test("still grants requests that have waited for more than 10 seconds", async () => {
     await using it = await world();
     const clients = [clientOf(it, "ann"), clientOf(it, "bob")];
@@ -279,6 +287,19 @@ describe("a slow `authorize`", () => {
     expect(it.slow.calls.filter((name) => name.startsWith("eve")).length).toBeLessThan(300);
   });
 
+  test("lets all channels of a URL be subscribed while a crashed peer has not confirmed the first ones", async () => {
+    await using it = await world();
+    const { sim, b, slow } = it;
+    slow.callMs = 1;
+    const eve = clientOf(it, "eve");
+    sim.hub.partition([["a"]], { cut: true });
+    for (const each of numbers(900)) void codeOf(publish(eve, `eve ${each}`, ""));
+    await sim.clock.runUntil(() => slow.calls.length > 0);
+    clientOf(it, "ann").subscribeInitially([], numbers(100));
+    await sim.clock.runUntil(() => b.cluster.serving.channels.isSubscribed("ann", "99"));
+    expect(slow.calls.length).toBeLessThan(500);
+  });
+
   test("rechecks a subscription after a renewal without waiting for the client's other requests", async () => {
     await using it = await world();
     const eve = clientOf(it, "eve");
@@ -305,6 +326,17 @@ describe("a slow `authorize`", () => {
     eve.ended();
     expect((await it.sim.settle(Promise.all(codes))).at(-1)).toBe("closed");
     expect(it.slow.calls.length).toBeLessThan(1_100);
+  });
+
+  test("has its skipped calls refused over several turns if their client closes", async () => {
+    await using it = await world();
+    const eve = clientOf(it, "eve");
+    let refused = 0;
+    for (const each of numbers(3_000)) eve.subscribe(each).catch(() => refused++);
+    await it.sim.clock.runUntil(() => it.slow.calls.length > 0);
+    eve.ended();
+    await it.sim.clock.runUntil(() => refused > 0);
+    expect(refused).toBeLessThan(1_500);
   });
 
   test("is still called for the waiting publications of a closed client, but not for its subscriptions", async () => {
