@@ -53,6 +53,8 @@ class Connection {
    * to the server if `forwards` is true, and data to the client if it is false.
    */
   apply(fault: Fault, lastingMs: number, forwards: boolean): void {
+    // A half-open connection gets no further faults.
+    if (this.#near.destroyed || this.#far.destroyed) return;
     const [one, other] = forwards ? [this.#near, this.#far] : [this.#far, this.#near];
     switch (fault) {
       case "cut":
@@ -73,10 +75,9 @@ class Connection {
         this.#slow(one, other, lastingMs);
         return;
       case "half-open":
-        one.removeAllListeners("close");
         one.removeAllListeners("data");
         one.on("data", () => undefined);
-        one.on("close", () => other.destroy());
+        other.removeAllListeners("close");
         other.removeAllListeners("data");
         other.resetAndDestroy();
         setTimeout(() => one.destroy(), lastingMs * 10).unref();
