@@ -56,6 +56,8 @@ export class PacedCalls {
   #unbudgetedMs = 0;
   #bytes = 0;
   #stopped = false;
+  /** Whether a call is running. Calls that it adds must wait, because its own time has not been counted yet. */
+  #isRunning = false;
 
   constructor(clock: Pick<Clock, "now" | "timer">, bytesMax: number = BYTES_MAX) {
     this.#clock = clock;
@@ -68,9 +70,9 @@ export class PacedCalls {
     return this.#bytes > 0;
   }
 
-  /** Runs `call` at once if no call is waiting and this turn has time left. Returns a promise if the call has to wait. */
+  /** Runs `call` at once if no call is running or waiting and this turn has time left. Returns a promise if the call has to wait. */
   add(groupName: string, call: Call): CallOutcome | Promise<CallOutcome> {
-    if (!this.isBehind && this.#jobs.spent < BURST_MS) {
+    if (!this.#isRunning && !this.isBehind && this.#jobs.spent < BURST_MS) {
       const ms = this.#timeOf(call);
       this.#jobs.deduct(ms);
       this.#unbudgetedMs += ms;
@@ -164,7 +166,9 @@ export class PacedCalls {
   /** Runs a call, and returns how long it took. */
   #timeOf({ run }: Call): number {
     const startedAt = this.#clock.now();
+    this.#isRunning = true;
     run();
+    this.#isRunning = false;
     return this.#clock.now() - startedAt;
   }
 }

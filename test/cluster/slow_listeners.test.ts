@@ -181,6 +181,18 @@ describe("a slow onNodeRequest handler", () => {
     }
   });
 
+  test("runs over several turns if it keeps sending requests to its own node", async () => {
+    await using it = await world();
+    const { sim, b: { cluster }, slow } = it;
+    cluster.onNodeRequest("countdown", (left) => {
+      slow.run(left);
+      return left === "0" ? "done" : cluster.requestNode("b", "countdown", String(Number(left) - 1));
+    });
+    expect(await sim.settle(cluster.requestNode("b", "countdown", "50"))).toBe("done");
+    await sim.clock.advance(1);
+    expect(Math.max(...slow.turns)).toBeLessThanOrEqual(10);
+  });
+
   test("is not called for requests that time out while they wait", async () => {
     await using it = await world();
     const burst = numbers(50).map((each) =>
