@@ -338,7 +338,8 @@ export interface Cluster {
    * including its own. A queued request is dropped if it times out, or if the calling node leaves or is declared down.
    * Each calling node may queue 32 MiB, and less if others have long queues too. Further requests fail with
    * `backpressure`. A request counts as its length plus 1 KiB. The oldest request runs first, so if requests keep
-   * arriving faster than the handlers can answer, nearly all of them time out.
+   * arriving faster than the handlers can answer, nearly all of them time out. A request that a handler sends
+   * to its own node before its first `await` is always queued.
    *
    * The node cannot spread the work after an `await`, or the copying of long replies. If these are costly, callers
    * must limit their requests in flight. Otherwise, a burst can block this node until it is declared down.
