@@ -124,7 +124,7 @@ export class ClientChannels {
    */
   async #paced<Item extends PacedItem>(
     items: readonly Item[],
-    start: (channel: Item) => Promise<void>,
+    start: (item: Item) => Promise<void>,
   ): Promise<void> {
     const results = items.slice(0, UNPACED_CHANNELS).map(start);
     const rest = items.slice(UNPACED_CHANNELS);
@@ -144,7 +144,7 @@ export class ClientChannels {
    */
   *#startEach<Item extends PacedItem>(
     items: readonly Item[],
-    start: (channel: Item) => Promise<void>,
+    start: (item: Item) => Promise<void>,
     results: Promise<void>[],
     done: () => void,
   ): Job {
@@ -155,7 +155,8 @@ export class ClientChannels {
       if (this.#hasEnded) break;
       results.push(start(item));
       pending++;
-      // Waits only for the decision. The result also needs the confirmation of all peers, and one may have crashed.
+      // A check counts as pending only until it is granted or refused. The promise of `start` also waits for all
+      // peers to confirm the subscription, which takes seconds if a peer has crashed.
       void Promise.resolve(this.#subscribed.get(item.channel)?.decision?.promise).then(() => pending--);
       yield 1;
     }

@@ -154,7 +154,7 @@ export class ClientRights {
       } catch (thrown) {
         if (this.#rights.get(key) === right) this.#forget(key);
         this.#trim();
-        // `#ask()` has paced only one refusal, but any number of checks can share its call.
+        // Many checks can share one call of `authorize`. `#ask()` paces the refusal of the first; this paces the others.
         if (cached !== undefined) await this.#paceRefusal();
         // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
@@ -272,7 +272,8 @@ export class ClientRights {
     // The application's code must not run before the caller has cached the pending right.
     await Promise.resolve();
     const call = { run, bytes: 0, deadline: Infinity };
-    // Checks of existing subscriptions have their own queue, so that the client's other requests do not delay a refusal.
+    // Rechecks of existing subscriptions have their own queue. Otherwise, a client could keep a revoked
+    // subscription longer by sending many other requests.
     const isRecheck = action !== "publish" && channels.isSubscribed(this.#connectionId, channel);
     const group = `${isRecheck ? "recheck" : "request"} ${this.#connectionId}`;
     await channels.authorizeCalls.add(group, call);

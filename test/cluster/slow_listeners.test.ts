@@ -285,7 +285,7 @@ describe("a slow `authorize`", () => {
     expect(waitingMax).toBeLessThan(200);
   });
 
-  test("gives the channels of a URL their share of the calls, even if another client has a backlog", async () => {
+  test("checks the channels in a URL without waiting for another client's backlog", async () => {
     await using it = await world();
     it.slow.callMs = 1;
     const eve = clientOf(it, "eve");

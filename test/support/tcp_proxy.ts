@@ -53,7 +53,7 @@ class Connection {
    * to the server if `forwards` is true, and data to the client if it is false.
    */
   apply(fault: Fault, lastingMs: number, forwards: boolean): void {
-    // A half-open connection gets no further faults.
+    // Skips half-open connections, because one of their sockets is already destroyed.
     if (this.#near.destroyed || this.#far.destroyed) return;
     const [one, other] = forwards ? [this.#near, this.#far] : [this.#far, this.#near];
     switch (fault) {
