@@ -48,14 +48,15 @@ interface Wish {
   grant?: Grant;
   /** The value of `grant` when the subscription was last updated. */
   applied?: Grant;
-  /** Set until the latest check of the subscription has granted or refused it, and resolved at that time. */
+  /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
-/** A channel that `#paced()` checks. */
-interface PacedItem {
-  readonly channel: string;
-}
+/**
+ * Starts to subscribe a client to one channel. Calls `onDecided` once the permission check has ended, unless the
+ * request is refused without a check. Resolves once all peers have confirmed the subscription, and never rejects.
+ */
+type Start<Item> = (item: Item, onDecided: () => void) => Promise<void>;
 
 /** A client's unanswered requests for the member list of one channel. */
 interface Listings {
@@ -114,19 +115,19 @@ export class ClientChannels {
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
     for (const channel of inIdentity) void this.#closeIfFailed(this.subscribe(channel));
-    const items = inUrl.map((channel) => ({ channel }));
-    void this.#paced(items, ({ channel }) => this.#closeIfFailed(this.#subscribeCounted(channel)));
+    void this.#paced(inUrl, (channel, onDecided) => {
+      const subscription = this.#subscribeCounted(channel);
+      void this.#subscribed.get(channel)?.decision?.promise.then(onDecided);
+      return this.#closeIfFailed(subscription);
+    });
   }
 
   /**
    * Calls `start` for each channel, spread over turns of the event loop, and waits for all results. Skips the
-   * remaining channels once the client has ended. `start` must not reject.
+   * remaining channels once the client has ended.
    */
-  async #paced<Item extends PacedItem>(
-    items: readonly Item[],
-    start: (item: Item) => Promise<void>,
-  ): Promise<void> {
-    const results = items.slice(0, UNPACED_CHANNELS).map(start);
+  async #paced<Item>(items: readonly Item[], start: Start<Item>): Promise<void> {
+    const results = items.slice(0, UNPACED_CHANNELS).map((item) => start(item, () => {}));
     const rest = items.slice(UNPACED_CHANNELS);
     if (rest.length > 0) {
       if (++this.#pacedJobs > PACED_JOBS_MAX) this.#close(CLOSE.internal, "the node is overloaded");
@@ -142,9 +143,9 @@ export class ClientChannels {
    * Starts one check per step, and adds its promise to `results`. While calls of `authorize` are queued, the job keeps
    * at most `UNPACED_CHANNELS` checks pending. Otherwise, the waiting checks would overload the node.
    */
-  *#startEach<Item extends PacedItem>(
+  *#startEach<Item>(
     items: readonly Item[],
-    start: (item: Item) => Promise<void>,
+    start: Start<Item>,
     results: Promise<void>[],
     done: () => void,
   ): Job {
@@ -153,11 +154,13 @@ export class ClientChannels {
     for (const item of items) {
       while (pending >= UNPACED_CHANNELS && authorizeCalls.isBehind && !this.#hasEnded) yield 1;
       if (this.#hasEnded) break;
-      results.push(start(item));
+      const decision = Promise.withResolvers<void>();
+      const result = start(item, decision.resolve);
+      results.push(result);
       pending++;
-      // A check counts as pending only until it is granted or refused. The promise of `start` also waits for all
-      // peers to confirm the subscription, which takes seconds if a peer has crashed.
-      void Promise.resolve(this.#subscribed.get(item.channel)?.decision?.promise).then(() => pending--);
+      // A check counts as pending only until it is granted or refused. `result` also waits for all peers to confirm
+      // the subscription, which takes seconds if a peer has crashed.
+      void Promise.race([decision.promise, result]).then(() => pending--);
       yield 1;
     }
     done();
@@ -332,11 +335,16 @@ export class ClientChannels {
     // Once a client has asked for presence, it gets `join` and `leave` events until it leaves the channel.
     // The `presence` permission is therefore checked even if a later request does not ask for presence.
     wish.presence ||= presence;
+    const decision = wish.decision = Promise.withResolvers();
+    const onDecided = (): void => {
+      decision.resolve();
+      if (wish.decision === decision) wish.decision = undefined;
+    };
     const undo = (): void => {
       if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
     };
     try {
-      await this.#enter(channel, wish, undo, this.#leaves?.pauseFor(channel));
+      await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel));
     } catch (thrown) {
       undo();
       throw thrown;
@@ -350,12 +358,17 @@ export class ClientChannels {
   }
 
   /**
-   * Waits for `pause`, checks the client's rights, and then subscribes the client. For `onRefused`, see
-   * `ClientRights.check`.
+   * Waits for `pause`, checks the client's rights, and then subscribes the client. Calls `onDecided` when the check
+   * has ended, whatever its result. For `onRefused`, see `ClientRights.check`.
    */
-  async #enter(channel: string, wish: Wish, onRefused: OnRefused, pause?: Promise<void>): Promise<void> {
+  async #enter(
+    channel: string,
+    wish: Wish,
+    onRefused: OnRefused,
+    onDecided: () => void,
+    pause?: Promise<void>,
+  ): Promise<void> {
     const { presence } = wish;
-    const decision = wish.decision = Promise.withResolvers();
     try {
       if (pause !== undefined) await pause;
       wish.grant = await this.#rights.check("subscribe", channel, onRefused);
@@ -364,8 +377,7 @@ export class ClientChannels {
         await this.#serving.channels.paceWatch(this.#sink, channel, () => this.#isWanted(channel, wish));
       }
     } finally {
-      decision.resolve();
-      if (wish.decision === decision) wish.decision = undefined;
+      onDecided();
     }
     if (!this.#isWanted(channel, wish)) return;
     const info = newInfoOf(wish);
@@ -427,11 +439,14 @@ export class ClientChannels {
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
-      await this.#paced(wishes, ({ channel, wish }) => this.#enterOrRevoke(channel, wish));
+      await this.#paced(
+        wishes,
+        ({ channel, wish }, onDecided) => this.#enterOrRevoke(channel, wish, onDecided),
+      );
     }
   }
 
-  async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
+  async #enterOrRevoke(channel: string, wish: Wish, onDecided: () => void): Promise<void> {
     if (this.#hasEnded) return;
     const revoke: OnRefused = (error) => {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
@@ -440,7 +455,7 @@ export class ClientChannels {
       if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, reasonOf(error));
       else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
     };
-    await this.#counted(0, () => this.#enter(channel, wish, revoke), revoke).catch((thrown) => {
+    await this.#counted(0, () => this.#enter(channel, wish, revoke, onDecided), revoke).catch((thrown) => {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
       // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
       if (!hasCode(thrown, "backpressure")) return;

@@ -312,6 +312,36 @@ describe("a slow `authorize`", () => {
     expect(slow.calls.length).toBeLessThan(500);
   });
 
+  test("lets a renewal recheck all channels while a crashed peer has not confirmed the first ones", async () => {
+    await using it = await world();
+    const { sim, slow } = it;
+    slow.callMs = 1;
+    const [eve, ann] = [clientOf(it, "eve"), clientOf(it, "ann")];
+    sim.hub.partition([["a"]], { cut: true });
+    for (const each of numbers(100)) void codeOf(ann.subscribe(each));
+    await sim.clock.runUntil(() => it.b.cluster.serving.channels.isSubscribed("ann", "99"));
+    for (const each of numbers(900)) void codeOf(publish(eve, `eve ${each}`, ""));
+    await sim.clock.runUntil(() => slow.calls.length > 100);
+    void ann.renewed(copyIdentity({}));
+    await sim.clock.runUntil(() => slow.calls.lastIndexOf("99") >= 100);
+    expect(slow.calls.length).toBeLessThan(600);
+  });
+
+  test("does not make a publication wait for the recheck of the client's subscription", async () => {
+    await using it = await world();
+    const { cluster } = it.b;
+    let mustHang = false;
+    const authorize = ({ action }: { action: string }): boolean | Promise<boolean> =>
+      mustHang && action === "subscribe" ? new Promise(() => {}) : true;
+    const ann = new ClientChannels(cluster.serving, authorize, "ann", it.b.connect("ann"), copyIdentity({}));
+    await it.sim.settle(ann.subscribe("room"));
+    mustHang = true;
+    void ann.renewed(copyIdentity({}));
+    const startedAt = it.sim.clock.now();
+    await it.sim.settle(publish(ann, "room", "hello"));
+    expect(it.sim.clock.now() - startedAt).toBeLessThan(1_000);
+  });
+
   test("rechecks a subscription after a renewal without waiting for the client's other requests", async () => {
     await using it = await world();
     const eve = clientOf(it, "eve");
