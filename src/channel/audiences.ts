@@ -243,9 +243,8 @@ export class Audiences {
   }
 
   /**
-   * Removes a connection of this node from an audience. `isFinal` is true if the connection was explicitly
-   * removed, and false if it has closed or its userId has changed. Returns false if the connection did not
-   * belong to the audience.
+   * Removes a connection of this node from an audience. `isFinal` is false if the client may return soon, for
+   * example because its connection has closed. Returns false if the connection did not belong to the audience.
    */
   leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {
     const subscription = this.#subscriptions.remove(audience, outbox);

@@ -428,10 +428,13 @@ export class Channels {
     return this.#audiences.includes(channelAudience(name), connectionId);
   }
 
-  /** Ends a subscription. Returns false if there was none. */
-  unsubscribe(connectionId: string, sink: ConnectionSink, name: string): boolean {
+  /**
+   * Ends a subscription. Returns false if there was none. If `isFinal` is false, the `leave` event waits for
+   * `leaveDelayMs`, as it does after a lost connection.
+   */
+  unsubscribe(connectionId: string, sink: ConnectionSink, name: string, isFinal = true): boolean {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    return outbox?.sink === sink && this.#leave(channelAudience(name), outbox, true);
+    return outbox?.sink === sink && this.#leave(channelAudience(name), outbox, isFinal);
   }
 
   /** Like `Channel.remove`, but does nothing if `sink` is no longer the connection's socket. */

@@ -243,7 +243,7 @@ export class ClientChannels {
     return this.#counted(
       channel.length,
       () => this.subscribe(channel, presence, isExtra),
-      () => this.#unsubscribe(channel),
+      (error) => this.#unsubscribe(channel, isRefusal(error)),
     );
   }
 
@@ -340,13 +340,14 @@ export class ClientChannels {
       decision.resolve();
       if (wish.decision === decision) wish.decision = undefined;
     };
-    const undo = (): void => {
-      if (this.#subscribed.get(channel) === wish && wish.requests === request) this.#unsubscribe(channel);
+    const undo: OnRefused = (error) => {
+      if (this.#subscribed.get(channel) !== wish || wish.requests !== request) return;
+      this.#unsubscribe(channel, isRefusal(error));
     };
     try {
       await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel));
     } catch (thrown) {
-      undo();
+      undo(thrown);
       throw thrown;
     }
   }
@@ -399,9 +400,10 @@ export class ClientChannels {
     return !this.#hasEnded && this.#subscribed.get(channel) === wish;
   }
 
-  #unsubscribe(channel: string): void {
+  /** For `isFinal`, see `Channels.unsubscribe`. */
+  #unsubscribe(channel: string, isFinal = true): void {
     this.#subscribed.delete(channel);
-    if (!this.#serving.channels.unsubscribe(this.#connectionId, this.#sink, channel)) return;
+    if (!this.#serving.channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
     (this.#leaves ??= new RecentLeaves(this.#serving.clock)).add(channel);
   }
 
@@ -452,8 +454,8 @@ export class ClientChannels {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (hasCode(error, "handler-failed")) this.#close(CLOSE.internal, reasonOf(error));
-      else this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+      if (isRefusal(error)) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+      else this.#close(CLOSE.internal, reasonOf(error));
     };
     await this.#counted(0, () => this.#enter(channel, wish, revoke, onDecided), revoke).catch((thrown) => {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
@@ -493,6 +495,11 @@ export class ClientChannels {
 export function asChannelError(thrown: unknown): FlotillaError {
   if (thrown instanceof FlotillaError) return thrown;
   return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);
+}
+
+/** Returns false if the node could not decide on a subscription. In that case, the SDK subscribes again. */
+function isRefusal(error: unknown): boolean {
+  return !hasCode(error, "handler-failed") && !hasCode(error, "closed");
 }
 
 /** Returns the `info` to set as JSON text, or undefined to keep the current one, which may come from `add()`. */

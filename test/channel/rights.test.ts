@@ -744,6 +744,49 @@ describe("new credentials", () => {
   });
 });
 
+describe("a failure of authorize does not end a user's presence early", () => {
+  const fail = (): never => {
+    throw new Error("the database is down");
+  };
+
+  test("in other channels, whose rechecks are skipped because the connection is closing", async () => {
+    let isRenewed = false;
+    await using it = await world(async ({ name }) => {
+      if (!isRenewed) return true;
+      if (name === "room:1") fail();
+      await sleep(it.node.clock, 10);
+      return true;
+    });
+    for (const room of ["room:1", "room:2"]) await it.sim.settle(it.channels.subscribe(room, true));
+    isRenewed = true;
+    // Like a real socket, which stays registered until the client has answered the close frame.
+    it.sink.close = () => {};
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
+    expect(await it.members("room:2")).toEqual(["alice"]);
+  });
+
+  test.each([["handler-failed", fail, ["alice"]], ["unauthorized", () => false, []]])(
+    "in a channel of its identity, whereas a refusal does: %s",
+    async (code, authorize, members) => {
+      await using it = await world(authorize, { channels: { "room:1": {} } });
+      await it.sim.settle(it.channels.subscribe("room:1"));
+      expect(await it.sim.settle(codeOf(it.channels.subscribe("room:1", true)))).toBe(code);
+      expect(it.node.cluster.serving.channels.isSubscribed("alice", "room:1")).toBe(false);
+      expect(await it.members("room:1")).toEqual(members);
+      await it.sim.clock.advance(6_000);
+      expect(await it.members("room:1")).toEqual([]);
+    },
+  );
+
+  test("and neither does a refusal by an overloaded node", async () => {
+    await using it = await world(() => true, { channels: { "room:1": {} } });
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    it.node.cluster.serving.channels.requestLoad.take = () => false;
+    expect(await codeOf(it.request(TOPIC.subscribe, encodeSubscribe("room:1")))).toBe("handler-failed");
+    expect(await it.members("room:1")).toEqual(["alice"]);
+  });
+});
+
 test("the log names the channel if an identity has an invalid info", async () => {
   await using it = await world(() => true);
   const logged: unknown[] = [];
