@@ -455,7 +455,7 @@ export class ClientChannels {
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
       if (isRefusal(error)) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
-      else this.#close(CLOSE.internal, reasonOf(error));
+      else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
     await this.#counted(0, () => this.#enter(channel, wish, revoke, onDecided), revoke).catch((thrown) => {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
