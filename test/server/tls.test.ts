@@ -1,6 +1,9 @@
 /** Tests the listener's TLS support on the current runtime. */
 import { Buffer } from "node:buffer";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import http from "node:http";
+import http2 from "node:http2";
+import https from "node:https";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,6 +12,7 @@ import tls from "node:tls";
 import { afterAll, expect, test } from "bun:test";
 import { createCluster } from "../../src/create.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
+import { attach } from "../../src/server/attach.ts";
 import { listen } from "../../src/server/listen.ts";
 import { serve } from "../../src/server/serve.ts";
 import { CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
@@ -283,4 +287,25 @@ test("listen() rejects a key that does not match the certificate", async () => {
   write(RENEWED, PRIVATE_KEY);
   const listening = listen({ port: 0, tls: files, fetch: () => new Response() });
   expect(await codeOf(listening)).toBe("invalid-option");
+});
+
+test.each([
+  ["node:http", false, () => http.createServer()],
+  ["node:https", true, () => https.createServer({ cert: CERTIFICATE, key: PRIVATE_KEY })],
+  [
+    "node:http2",
+    true,
+    () => http2.createSecureServer({ cert: CERTIFICATE, key: PRIVATE_KEY, allowHTTP1: true }),
+  ],
+])("attach() tells the cluster whether a server of %s uses TLS", async (_, expected, createServer) => {
+  const cluster = createCluster({ nodeId: "a", dev: true });
+  const usesTls = Promise.withResolvers<boolean | undefined>();
+  cluster.serving.listening = (_port, isTls) => usesTls.resolve(isTls);
+  const server = createServer().listen(0, "127.0.0.1");
+  try {
+    attach(cluster, server);
+    expect(await usesTls.promise).toBe(expected);
+  } finally {
+    server.close();
+  }
 });

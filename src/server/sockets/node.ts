@@ -4,9 +4,10 @@
  */
 import type { Buffer } from "node:buffer";
 import { createServer, type IncomingMessage, ServerResponse } from "node:http";
-import { createServer as createTlsServer, Server as TlsServer } from "node:https";
+import { createServer as createTlsServer, Server as HttpsServer } from "node:https";
 import type { Socket as TcpSocket } from "node:net";
 import type { Duplex } from "node:stream";
+import { Server as TlsServer } from "node:tls";
 import type { HttpBindings } from "@hono/node-server";
 import type { WebSocket, WebSocketServer } from "ws";
 import { loadNodeServer } from "../../lib/node_server.ts";
@@ -310,7 +311,8 @@ function responseOn(stream: Duplex, incoming: IncomingMessage): ServerResponse {
 }
 
 export function isTlsServer(server: object): boolean {
-  return server instanceof TlsServer;
+  // An HTTP/2 server is only a `tls.Server`. On Bun, an `https.Server` is not a `tls.Server`.
+  return server instanceof TlsServer || server instanceof HttpsServer;
 }
 
 /** Returns a raw HTTP 403 response to a handshake. This is much cheaper than a `ServerResponse`. */
