@@ -497,7 +497,7 @@ export function asChannelError(thrown: unknown): FlotillaError {
   return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);
 }
 
-/** Returns false if the node could not decide on a subscription. In that case, the SDK subscribes again. */
+/** Returns false if the node could not decide on a subscription. In that case, the client may try again. */
 function isRefusal(error: unknown): boolean {
   return !hasCode(error, "handler-failed") && !hasCode(error, "closed");
 }
