@@ -744,12 +744,12 @@ describe("new credentials", () => {
   });
 });
 
-describe("a failure of authorize does not end a user's presence early", () => {
+describe("a user's presence", () => {
   const fail = (): never => {
     throw new Error("the database is down");
   };
 
-  test("in other channels, whose rechecks are skipped because the connection is closing", async () => {
+  test("continues in other channels if authorize throws for one channel during a renewal", async () => {
     let isRenewed = false;
     await using it = await world(async ({ name }) => {
       if (!isRenewed) return true;
@@ -759,14 +759,14 @@ describe("a failure of authorize does not end a user's presence early", () => {
     });
     for (const room of ["room:1", "room:2"]) await it.sim.settle(it.channels.subscribe(room, true));
     isRenewed = true;
-    // Like a real socket, which stays registered until the client has answered the close frame.
+    // Keeps the connection registered. A real one also stays until the client has answered the close frame.
     it.sink.close = () => {};
     await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect(await it.members("room:2")).toEqual(["alice"]);
   });
 
   test.each([["handler-failed", fail, ["alice"]], ["unauthorized", () => false, []]])(
-    "in a channel of its identity, whereas a refusal does: %s",
+    "has a grace period if authorize throws, but not if it refuses: %s",
     async (code, authorize, members) => {
       await using it = await world(authorize, { channels: { "room:1": {} } });
       await it.sim.settle(it.channels.subscribe("room:1"));
@@ -778,7 +778,7 @@ describe("a failure of authorize does not end a user's presence early", () => {
     },
   );
 
-  test("and neither does a refusal by an overloaded node", async () => {
+  test("has a grace period if an overloaded node ends the subscription", async () => {
     await using it = await world(() => true, { channels: { "room:1": {} } });
     await it.sim.settle(it.channels.subscribe("room:1"));
     it.node.cluster.serving.channels.requestLoad.take = () => false;
