@@ -243,7 +243,7 @@ export class ClientChannels {
     return this.#counted(
       channel.length,
       () => this.subscribe(channel, presence, isExtra),
-      (error) => this.#unsubscribe(channel, isRefusal(error)),
+      (error) => this.#unsubscribe(channel, isPermanent(error)),
     );
   }
 
@@ -342,7 +342,7 @@ export class ClientChannels {
     };
     const undo: OnRefused = (error) => {
       if (this.#subscribed.get(channel) !== wish || wish.requests !== request) return;
-      this.#unsubscribe(channel, isRefusal(error));
+      this.#unsubscribe(channel, isPermanent(error));
     };
     try {
       await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel));
@@ -400,7 +400,7 @@ export class ClientChannels {
     return !this.#hasEnded && this.#subscribed.get(channel) === wish;
   }
 
-  /** For `isFinal`, see `Channels.unsubscribe`. */
+  /** Ends the client's subscription. If `isFinal` is false, the `leave` event waits for the grace period. */
   #unsubscribe(channel: string, isFinal = true): void {
     this.#subscribed.delete(channel);
     if (!this.#serving.channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
@@ -454,7 +454,7 @@ export class ClientChannels {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
       if (this.#subscribed.get(channel) !== wish) return;
-      if (isRefusal(error)) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
+      if (isPermanent(error)) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
       else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
     await this.#counted(0, () => this.#enter(channel, wish, revoke, onDecided), revoke).catch((thrown) => {
@@ -497,8 +497,11 @@ export function asChannelError(thrown: unknown): FlotillaError {
   return new FlotillaError("malformed", `cannot use a channel: ${reasonOf(thrown)}`);
 }
 
-/** Returns false if the node could not decide on a subscription. In that case, the client may try again. */
-function isRefusal(error: unknown): boolean {
+/**
+ * Whether a subscription has failed permanently. Returns false if a retry may succeed: `authorize` has failed, the
+ * node is overloaded or full, or the connection has closed.
+ */
+function isPermanent(error: unknown): boolean {
   return !hasCode(error, "handler-failed") && !hasCode(error, "closed");
 }
 

@@ -759,7 +759,7 @@ describe("a user's presence", () => {
     });
     for (const room of ["room:1", "room:2"]) await it.sim.settle(it.channels.subscribe(room, true));
     isRenewed = true;
-    // Keeps the connection registered. A real one also stays until the client has answered the close frame.
+    // Simulates a client that has not answered the close frame yet, so that its connection stays registered.
     it.sink.close = () => {};
     await it.sim.settle(it.channels.renewed(copyIdentity({})));
     expect(await it.members("room:2")).toEqual(["alice"]);

@@ -312,7 +312,7 @@ describe("a slow `authorize`", () => {
     expect(slow.calls.length).toBeLessThan(500);
   });
 
-  test("lets a renewal recheck all channels while a crashed peer has not confirmed the first ones", async () => {
+  test("rechecks all channels after a renewal without waiting for a crashed peer", async () => {
     await using it = await world();
     const { sim, slow } = it;
     slow.callMs = 1;

@@ -311,7 +311,7 @@ function responseOn(stream: Duplex, incoming: IncomingMessage): ServerResponse {
 }
 
 export function isTlsServer(server: object): boolean {
-  // An HTTP/2 server is only a `tls.Server`. On Bun, an `https.Server` is not a `tls.Server`.
+  // Both checks are needed: a secure HTTP/2 server extends only `tls.Server`, and Bun's `https.Server` does not extend it.
   return server instanceof TlsServer || server instanceof HttpsServer;
 }
 
