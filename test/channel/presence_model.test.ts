@@ -1,16 +1,18 @@
 /**
  * Runs random sequences of actions with SDK clients and simulated nodes. Each client keeps a list of users as
  * README.md advises. Tabs open, close, unsubscribe and move, while nodes start, shut down, crash and are cut
- * off.
+ * off. In half of the runs, `authorize` sometimes fails and credentials expire, which must not make a user leave.
  */
 import { expect, test } from "bun:test";
-import { silentLogger } from "../../mod.ts";
+import { type ChannelAccess, silentLogger } from "../../mod.ts";
 import { connect } from "../../src/client/connect.ts";
 import type { FlotillaClient } from "../../src/client/contract.ts";
-import { encodePong, isPing } from "../../src/client_protocol.ts";
+import { encodePong, isPing, type Member } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
+import { sleep } from "../../src/lib/clock.ts";
+import { hasCode } from "../../src/lib/errors.ts";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
-import { admissionOf } from "../../src/server/admission.ts";
+import { type Admission, admissionOf } from "../../src/server/admission.ts";
 import { opener } from "../../src/server/clients.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { firstSeed, report } from "../support/measure.ts";
@@ -26,6 +28,8 @@ const LATENCY_MS = 200;
 const HEARTBEAT_MS = 1_500;
 /** After this time without actions, all sessions are up and all grace periods are over. */
 const SETTLE_MS = 15_000;
+/** The SDK's longest pause before it retries a subscription for which `authorize` has failed. */
+const RETRY_MS_MAX = 72_000;
 
 interface Node extends Pick<SimClusterNode, "cluster"> {
   readonly startedAt: number;
@@ -35,9 +39,13 @@ interface Tab {
   readonly name: string;
   readonly userId: string;
   readonly keepsId: boolean;
+  /** Whether the tab's identity lists the room. Such a tab never unsubscribes. */
+  readonly isListed: boolean;
   client?: FlotillaClient;
   connection?: { readonly node: Node; close(): void } | undefined;
   wantsRoom: boolean;
+  /** Whether the SDK would retry a failed subscription to the room. It does so only after one success. */
+  retries: boolean;
   /** The users that the tab shows. Undefined until the current subscription has loaded its members. */
   list?: Set<string | null> | undefined;
   stay?: Stay | undefined;
@@ -62,6 +70,8 @@ class World {
   readonly #unsubscribedAt = new Map<string, number>();
   /** Until this time, nodes may miss users because of a partition. */
   #splitUntil = 0;
+  /** Whether `authorize` sometimes fails, and new credentials expire within seconds. */
+  #isFlaky = false;
 
   constructor(seed: number) {
     this.#sim = new SimCluster(seed);
@@ -74,6 +84,7 @@ class World {
     for (const nodeId of NODE_IDS) await this.#start(nodeId);
     await clock.advance(LEAVE_DELAY_MS);
     const maySplit = this.#pick(true, false, false);
+    this.#isFlaky = this.#pick(true, false);
     for (let steps = this.#pick(10, 30, 60); steps > 0; steps--) {
       if (this.#pick(true, false, false, false)) await this.#disturbNode(maySplit);
       else if (this.#tabs.size < this.#pick(2, 4, 6)) this.#open();
@@ -81,6 +92,10 @@ class World {
       await clock.advance(this.#pick(0, 1, 10, 100, 500, 2_000));
     }
     this.#heal();
+    this.#isFlaky = false;
+    const deadline = clock.now() + RETRY_MS_MAX;
+    const isSubscribing = (tab: Tab): boolean => tab.wantsRoom && tab.list === undefined;
+    while (clock.now() < deadline && [...this.#tabs].some(isSubscribing)) await clock.advance(1_000);
     await clock.advance(SETTLE_MS);
     await this.#checkLists();
     for (const { client } of this.#tabs) client?.close();
@@ -150,10 +165,12 @@ class World {
   #useTab(tab: Tab): void {
     const { client } = tab;
     if (client === undefined) return;
-    const step = this.#pick("close", "move", "move", tab.wantsRoom ? "unsubscribe" : "subscribe");
+    const toggle = tab.wantsRoom ? "unsubscribe" : "subscribe";
+    const step = this.#pick("close", "move", "move", tab.isListed ? "move" : toggle);
     this.#log(`${step} ${tab.name}`);
     if (step === "move") return tab.connection?.close();
     tab.wantsRoom = step === "subscribe";
+    tab.retries = false;
     this.#endStay(tab);
     if (step === "unsubscribe") this.#unsubscribedAt.set(tab.userId, this.#sim.clock.now());
     if (step !== "close") return void client.channel("room")[step]();
@@ -169,7 +186,8 @@ class World {
   #open(): void {
     const userId = this.#pick(...USERS);
     const name = `${userId}-${this.trace.length}`;
-    const tab: Tab = { name, userId, keepsId: this.#pick(true, false), wantsRoom: true };
+    const keepsId = this.#pick(true, false), isListed = this.#pick(true, false, false);
+    const tab: Tab = { name, userId, keepsId, isListed, wantsRoom: true, retries: false };
     this.#log(`open ${name}`);
     this.#tabs.add(tab);
     const { clock } = this.#sim;
@@ -178,6 +196,7 @@ class World {
       clock,
       random: this.#random,
       logger: silentLogger,
+      query: () => ({ token: name }),
       reconnectDelayMs: this.#pick(20, 500),
       reconnectDelayMsMax: 5_000,
       WebSocket: class extends FakeSocket {
@@ -204,17 +223,37 @@ class World {
       });
     }
     room.on("subscribed", async () => {
+      tab.retries = true;
       if (tab.connection === undefined) return;
       const { node } = tab.connection;
       const stay = tab.stay ??= { userId: tab.userId, node, from: this.#sim.clock.now(), until: Infinity };
       this.#stays.push(stay);
-      const members = await room.members().catch(() => undefined);
+      // The right to list the members may need a new call of `authorize`, which may fail.
+      const load = (): Promise<Member[] | undefined> =>
+        room.members().catch((error) => hasCode(error, "handler-failed") ? load() : undefined);
+      const members = await load();
       if (members === undefined || tab.stay !== stay) return;
       tab.list = new Set(members.map(({ userId }) => userId));
       this.#log(`${tab.name} loads ${[...tab.list]}`);
       for (const userId of USERS) if (!tab.list.has(userId)) this.#checkAbsence(tab, userId);
     });
     void room.subscribe();
+    // A failure of `authorize` in this channel must not affect the room.
+    void client.channel("other").subscribe();
+  }
+
+  async #authorize(tab: Tab, { name, action }: ChannelAccess): Promise<boolean> {
+    if (!this.#isFlaky) return true;
+    await sleep(this.#sim.clock, this.#pick(0, 5, 20));
+    if ((name === "room" && !tab.retries) || this.#pick(true, true, true, false)) return true;
+    this.#log(`authorize fails for ${tab.name}: ${action} ${name}`);
+    throw new Error("the database is down");
+  }
+
+  #authenticate(tab: Tab, connectionId: string, { cluster }: Node): Admission {
+    const expiresAt = this.#sim.clock.wallTime() + (this.#isFlaky ? this.#pick(2_000, 6_000) : 3_600_000);
+    const channels = tab.isListed ? { room: {} } : {};
+    return admissionOf({ connectionId, userId: tab.userId, channels, expiresAt }, null, cluster.serving);
   }
 
   /** Connects a tab's socket to a random node. */
@@ -230,7 +269,8 @@ class World {
       this.#log(`${tab.name} is disconnected with ${code}`);
       tab.connection = undefined;
       this.#endStay(tab);
-      queueMicrotask(() => events.close(code, reason));
+      // A real socket reports its end only after the closing handshake.
+      this.#sim.clock.timer(this.#pick(0, 50), () => events.close(code, reason));
       later(() => socket.lose(code, reason));
     };
     const send = (data: string | Bytes): boolean => {
@@ -244,7 +284,8 @@ class World {
     tab.connection = { node, close };
     const connectionId = tab.keepsId ? tab.name : `${tab.name}-${this.trace.length}`;
     this.#log(`${connectionId} connects to ${node.cluster.nodeId}`);
-    const admission = admissionOf({ connectionId, userId: tab.userId }, null, node.cluster.serving);
+    const authenticate = (): Admission => this.#authenticate(tab, connectionId, node);
+    const authorize = (access: ChannelAccess): Promise<boolean> => this.#authorize(tab, access);
     const { url } = socket;
     const arrival = {
       url,
@@ -254,7 +295,13 @@ class World {
       messageBytesMax: 9_999,
       closeCount: 0,
     };
-    const open = opener(node.cluster, {}, admission, arrival);
+    const open = opener(
+      node.cluster,
+      { authorize },
+      authenticate(),
+      arrival,
+      () => Promise.resolve(authenticate()),
+    );
     const events = open({ bufferedBytes: 0, send, close, terminate: close });
   }
 
@@ -273,7 +320,7 @@ class World {
 
 test("SDK clients keep correct lists of users while tabs and nodes come and go", async () => {
   const first = firstSeed(1);
-  const rounds = scale(20, 1_000);
+  const rounds = scale(30, 1_000);
   // Reports the seed first, so that a run that times out can be repeated.
   report("presence", { seed: first, rounds });
   for (let seed = first; seed < first + rounds; seed++) {
@@ -282,4 +329,4 @@ test("SDK clients keep correct lists of users while tabs and nodes come and go",
     const { problems, trace } = world;
     expect(problems.length === 0 ? "" : [`seed ${seed}`, ...problems, "", ...trace].join("\n")).toBe("");
   }
-}, 180_000);
+}, 600_000);
