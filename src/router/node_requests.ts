@@ -39,6 +39,11 @@ import { asText } from "./frames.ts";
 const UNANSWERED_MAX = 10_000;
 const TOPIC_BYTES_MAX = 256;
 const ERROR_BYTES_MAX = 65_536;
+/**
+ * Replies up to this length have their own queue limit. Otherwise, one reply that exceeds the limit would make all
+ * others fail, and one queued empty reply would make that long reply fail.
+ */
+const SHORT_REPLY_MAX = 512;
 
 /**
  * How many refused topics this node remembers per peer. Beyond this limit, the node answers with `error`
@@ -147,7 +152,7 @@ export class NodeRequests implements LinkService {
   }
 
   /** Returns a frame's group in the `FrameQueue`. Replies are a separate group, so they cannot crowd out requests. */
-  #groupOf(kind: "request" | "reply", topic: string): string {
+  #groupOf(kind: "request" | "reply" | "short-reply", topic: string): string {
     return this.#isolated.has(topic) ? `${kind} ${topic}` : kind;
   }
 
@@ -384,7 +389,7 @@ export class NodeRequests implements LinkService {
     reply: string | Bytes,
   ): FlotillaError | undefined {
     const { nodeId } = this.#context.links;
-    const group = this.#groupOf("reply", topic);
+    const group = this.#groupOf(reply.length <= SHORT_REPLY_MAX ? "short-reply" : "reply", topic);
     // Checks for room first, because encoding thousands of long replies only to drop them would block this node.
     if (reply.length > queue.roomOf(group) && reply.length <= queue.session.frameBytesMax) {
       return queueFull(nodeId);

@@ -211,6 +211,18 @@ describe("requests between nodes", () => {
     await sim.stop();
   });
 
+  test("long and short replies do not crowd each other out", async () => {
+    const { sim, a, b } = await three();
+    b.cluster.onNodeRequest("reply", (length) => new Uint8Array(Number(length)));
+    const long = "9000000", short = "512";
+    // The first reply fills the lane, so the others are queued.
+    for (const lengths of [[long, long, short], [long, short, long]]) {
+      const calls = lengths.map((length) => codeOf(a.cluster.requestNode("b", "reply", length)));
+      expect(await sim.settle(Promise.all(calls))).toEqual(["resolved", "resolved", "resolved"]);
+    }
+    await sim.stop();
+  });
+
   test.each(["requests", "replies"])(
     "long %s share one limit, except those of an isolated name",
     async (kind) => {
