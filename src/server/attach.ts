@@ -128,6 +128,10 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
       handle(stream, (handlers) => handlers.upgrade(incoming, stream, head));
     },
     request: (incoming, outgoing) => handle(incoming, (handlers) => handlers.request(incoming, outgoing)),
+    missed: () =>
+      logger.warn(
+        "cannot accept a WebSocket that another server has passed on; call attach() before listen()",
+      ),
   });
   countAttachment(cluster, 1);
   return {
@@ -143,6 +147,11 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
 interface Interceptor extends Pick<NodeHandlers, "upgrade" | "request"> {
   wantsUpgrade(url: string | undefined): boolean;
   wantsRequest(url: string | undefined): boolean;
+  /**
+   * Called if a wanted upgrade has reached the server's listeners. Fastify causes this: its `listen()` starts a
+   * second server for the second address of localhost, which keeps using the `emit` of that moment.
+   */
+  missed(): void;
 }
 
 const interceptors = new WeakMap<HttpServer, Interceptor[]>();
@@ -172,9 +181,12 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   // Counting the listeners would not work, because libraries such as SockJS replace them all with a single one.
   const hasOtherListener = (): boolean => server.listeners("upgrade").some((each) => each !== closeUnwanted);
   // A server without `shouldUpgradeCallback` also emits upgrades that no listener handles. Their sockets would stay
-  // open forever.
-  const closeUnwanted = (_incoming: unknown, stream: unknown): void => {
-    if (shouldUpgradeCallback === undefined && !hasOtherListener()) (stream as Duplex).destroy();
+  // open forever, and so would those of missed upgrades.
+  const closeUnwanted = (incoming: unknown, stream: unknown): void => {
+    const taker = takerOfUpgrade(incoming as IncomingMessage);
+    taker?.missed();
+    const mayBeUnhandled = taker !== undefined || shouldUpgradeCallback === undefined;
+    if (mayBeUnhandled && !hasOtherListener()) (stream as Duplex).destroy();
   };
   // The server emits `upgrade` events only if it has a listener for them.
   server.on("upgrade", closeUnwanted);

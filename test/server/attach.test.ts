@@ -85,6 +85,20 @@ describe("a server of node:http", () => {
     expect(heard).toEqual(lengths);
   });
 
+  test("attach() logs the remedy if it was called too late to get the WebSockets of Fastify's second address", async () => {
+    const warnings: string[] = [];
+    cluster.logger = { ...cluster.logger, warn: (message) => void warnings.push(message) };
+    // This is what Fastify's `listen()` does if localhost has two addresses.
+    const main = createServer(), second = createServer();
+    second.on("upgrade", main.emit.bind(main, "upgrade"));
+    const attachment = attach(cluster, main, options);
+    await new Promise<void>((resolve) => second.listen(0, "127.0.0.1", resolve));
+    ends.push(() => second.close(), () => attachment.close());
+    const url = `ws://127.0.0.1:${(second.address() as AddressInfo).port}/ws`;
+    await expect(connect(url, { reconnect: false })).rejects.toThrow();
+    expect(warnings).toEqual([expect.stringContaining("call attach() before listen()")]);
+  });
+
   test("attach() holds back the messages of one turn to write them together, and sends them before a close", async () => {
     const client = await rawClient(await attached());
     const sink = cluster.connections.get("alice")?.sink;
