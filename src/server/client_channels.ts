@@ -243,7 +243,7 @@ export class ClientChannels {
     return this.#counted(
       channel.length,
       () => this.subscribe(channel, presence, isExtra),
-      (error) => this.#unsubscribe(channel, isPermanent(error)),
+      (error) => this.#unsubscribeAfter(error, channel),
     );
   }
 
@@ -342,7 +342,7 @@ export class ClientChannels {
     };
     const undo: OnRefused = (error) => {
       if (this.#subscribed.get(channel) !== wish || wish.requests !== request) return;
-      this.#unsubscribe(channel, isPermanent(error));
+      this.#unsubscribeAfter(error, channel);
     };
     try {
       await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel));
@@ -398,6 +398,13 @@ export class ClientChannels {
   /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */
   #isWanted(channel: string, wish: Wish): boolean {
     return !this.#hasEnded && this.#subscribed.get(channel) === wish;
+  }
+
+  /** Ends a subscription that has failed with `error`. If the SDK will retry, the user stays present for a while. */
+  #unsubscribeAfter(error: unknown, channel: string): void {
+    // A client that can make `authorize` fail could otherwise leave members behind in any number of channels.
+    const lacksRoom = this.#serving.channels.isFull && !this.#hasEnded && !this.#rights.isGiven(channel);
+    this.#unsubscribe(channel, isPermanent(error) || lacksRoom);
   }
 
   /** Ends the client's subscription. If `isFinal` is false, the `leave` event waits for the grace period. */

@@ -778,6 +778,17 @@ describe("a user's presence", () => {
     },
   );
 
+  test("has a grace period on a full node only if the identity lists the channel", async () => {
+    const authorize = ({ action }: ChannelAccess) => action === "subscribe" || fail();
+    await using it = await world(authorize, { channels: { "room:1": {} } });
+    Object.defineProperty(it.node.cluster.serving.channels, "isFull", { value: true });
+    for (const room of ["room:1", "room:2"]) {
+      await it.sim.settle(it.channels.subscribe(room));
+      expect(await it.sim.settle(codeOf(it.channels.subscribe(room, true)))).toBe("handler-failed");
+    }
+    expect([await it.members("room:1"), await it.members("room:2")]).toEqual([["alice"], []]);
+  });
+
   test("has a grace period if an overloaded node ends the subscription", async () => {
     await using it = await world(() => true, { channels: { "room:1": {} } });
     await it.sim.settle(it.channels.subscribe("room:1"));
