@@ -41,19 +41,22 @@ export class GracePeriods {
 
   /**
    * Starts a grace period that ends at `until`, in `Clock.now()` milliseconds. If the person already has one,
-   * keeps the period that ends later.
+   * keeps the period that ends later, with the greater weight. Otherwise, a person who loses connections on two nodes
+   * could count on neither.
    */
   start(period: GracePeriod, until: number): void {
     const { channel, member } = period;
     if (this.#stopped || until <= this.#clock.now()) return;
     const people = this.#running.get(channel) ?? new Map<string, Deadline<GracePeriod>>();
     const earlier = people.get(personOf(member));
-    if (earlier !== undefined) {
-      if (earlier.at > until) return;
-      this.#cancelDeadline(earlier);
-    }
-    people.set(personOf(member), this.#deadlines.add(period, until));
-    this.#weight += period.weight;
+    const weight = Math.max(period.weight, earlier?.item?.weight ?? 0);
+    const later = earlier?.item !== undefined && earlier.at > until ? earlier.item : period;
+    if (earlier !== undefined) this.#cancelDeadline(earlier);
+    people.set(
+      personOf(member),
+      this.#deadlines.add({ ...later, weight }, Math.max(until, earlier?.at ?? until)),
+    );
+    this.#weight += weight;
     this.#running.set(channel, people);
   }
 

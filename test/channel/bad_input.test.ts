@@ -414,6 +414,25 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a disconnected member still counts on its node after the user has lost a connection to another node", async () => {
+    const sim = new SimCluster(3);
+    const options = { nodeSubscriptionsMax: 1, channels: { "*": { presence: true, leaveDelayMs: 5_000 } } };
+    const clusters = [(await sim.node("a", options)).cluster, (await sim.node("b", options)).cluster];
+    await sim.whole();
+    const fullAfter = async (ms: number): Promise<boolean[]> => {
+      await sim.clock.advance(ms);
+      return clusters.map(({ serving }) => serving.channels.isFull);
+    };
+    for (const cluster of clusters) {
+      cluster.registerConnection(cluster.nodeId, { userId: "eve" }, new FakeSink(sim.clock));
+      for (const name of ["x", "y"]) await sim.settle(cluster.channel(name).add(cluster.nodeId));
+    }
+    for (const cluster of clusters) cluster.unregisterConnection(cluster.nodeId);
+    expect(await fullAfter(100)).toEqual([true, true]);
+    expect(await fullAfter(5_100)).toEqual([false, false]);
+    await sim.stop();
+  });
+
   test("a client that reconnects to a full node gets all its channels back", async () => {
     const sim = new SimCluster(3);
     const { cluster } = await sim.node("a", {
