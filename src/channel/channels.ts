@@ -56,10 +56,10 @@ const TURN_LEAVES = 10_000;
 /** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
 const TURN_JOINS = 10_000;
 /**
- * How long the node may spend on refusing channel requests in one turn of the event loop. Checking an invalid `info`
+ * How long the node may spend on the answers of `authorize` in one turn of the event loop. Checking an invalid `info`
  * with 60,000 properties takes about 14 ms.
  */
-const TURN_REFUSALS_MS = 10;
+const TURN_ANSWERS_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
@@ -101,8 +101,8 @@ export class Channels {
   readonly rightsBudget: ByteBudget;
   /** Paces the calls of `authorize`. Clients take turns. Only `requestLoad` limits the number of waiting calls. */
   readonly authorizeCalls: PacedCalls;
-  /** Paces the refusals of channel requests, and the validation of each `info` that `authorize` returns. */
-  readonly refusalJobs: PacedJobs;
+  /** Paces the answers and timeouts of `authorize`, and the validation of each `info` that it returns. */
+  readonly answerJobs: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -140,7 +140,7 @@ export class Channels {
     this.#feeds = new Feeds(clock, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.authorizeCalls = new PacedCalls(clock, Infinity);
-    this.refusalJobs = new PacedJobs(clock, TURN_REFUSALS_MS);
+    this.answerJobs = new PacedJobs(clock, TURN_ANSWERS_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);

@@ -18,8 +18,8 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 
-/** The estimated time that one refusal takes, in ms. */
-const REFUSAL_MS = 0.01;
+/** How much one answer of `authorize` counts towards the budget of `answerJobs`, in ms. */
+const ANSWER_MS = 0.01;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
 const SKIPPED = Symbol();
 
@@ -155,7 +155,7 @@ export class ClientRights {
         if (this.#rights.get(key) === right) this.#forget(key);
         this.#trim();
         // Many checks can share one call of `authorize`. `#ask()` paces the refusal of the first; this paces the others.
-        if (cached !== undefined) await this.#paceRefusal();
+        if (cached !== undefined) await this.#paceAnswer();
         // Retries only if `authorize` refused and the client has renewed its credentials in the meantime.
         // Never retries after `authorize` has thrown or timed out. Such retries would let a client stay
         // subscribed while `authorize` hangs, simply by renewing its credentials again and again.
@@ -233,14 +233,15 @@ export class ClientRights {
       answer = await this.#inTurn(action, name, () => authorize({ identity, kind: "channel", name, action }));
       if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {
-      await this.#paceRefusal();
+      await this.#paceAnswer();
       throw this.#failure(action, name, thrown);
     }
-    if (answer === true) return {};
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      return action === "subscribe" ? await this.#grantOf(answer) : {};
+      if (action === "subscribe") return await this.#grantOf(answer);
+      answer = true;
     }
-    await this.#paceRefusal();
+    await this.#paceAnswer();
+    if (answer === true) return {};
     if (answer === SKIPPED) {
       throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
     }
@@ -280,18 +281,21 @@ export class ClientRights {
     return answer === SKIPPED ? answer : withDeadline(clock, () => answer, { unref: true });
   }
 
-  /** Spreads refusals over turns of the event loop, because thousands of calls can time out together if `authorize` hangs. */
-  #paceRefusal(): Promise<void> {
-    return this.#serving.channels.refusalJobs.spend(REFUSAL_MS, this);
+  /**
+   * Spreads answers over turns of the event loop. If the database behind `authorize` stalls, thousands of calls time
+   * out together, or are granted together.
+   */
+  #paceAnswer(): Promise<void> {
+    return this.#serving.channels.answerJobs.spend(ANSWER_MS, this);
   }
 
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
   async #grantOf(options: MemberOptions): Promise<Grant> {
     const { clock, channels } = this.#serving;
-    const result = await channels.refusalJobs.call<Grant | { error: unknown }>(() => {
+    const result = await channels.answerJobs.call<Grant | { error: unknown }>(() => {
       const startedAt = clock.now();
       try {
-        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: 0 };
+        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: ANSWER_MS };
       } catch (error) {
         return { result: { error }, cost: clock.now() - startedAt };
       }

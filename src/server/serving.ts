@@ -104,7 +104,7 @@ export interface Serving {
     | "requestLoad"
     | "rightsBudget"
     | "authorizeCalls"
-    | "refusalJobs"
+    | "answerJobs"
     | "isFull"
     | "isSubscribed"
   >;

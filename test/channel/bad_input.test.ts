@@ -826,6 +826,30 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test.each([[true], [{ info: "i" }]])(
+    "if authorize answers %j to 3,000 waiting requests at once, a node starts the subscriptions over several turns",
+    async (answer) => {
+      const sim = new SimCluster(3);
+      const node = await sim.node("a");
+      const database = Promise.withResolvers<typeof answer>();
+      const ids = ["ann", "bob", "cat"], names = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+      const subscriptions = ids.flatMap((id) => {
+        const channels = clientOf(node, id, () => database.promise);
+        return names.map((name) => channels.subscribe(name));
+      });
+      const count = (): number =>
+        ids.flatMap((id) => names.filter((name) => node.cluster.serving.channels.isSubscribed(id, name)))
+          .length;
+      await sim.clock.advance(1_000);
+      const inFirstTurn = new Promise<number>((resolve) => node.clock.timer(0, () => resolve(count())));
+      database.resolve(answer);
+      expect(await sim.settle(inFirstTurn)).toBeLessThan(1_100);
+      await sim.settle(Promise.all(subscriptions));
+      expect(count()).toBe(3_000);
+      await sim.stop();
+    },
+  );
+
   test("after a renewal of credentials, a node checks a client's 1,000 channels over several turns", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");

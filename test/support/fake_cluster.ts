@@ -146,7 +146,7 @@ export class FakeCluster implements ServedCluster {
         requestLoad: new RequestLoad(CHANNELS_DEFAULTS, Infinity),
         rightsBudget: new ByteBudget(Infinity),
         authorizeCalls: new PacedCalls(systemClock),
-        refusalJobs: new PacedJobs(systemClock, Infinity),
+        answerJobs: new PacedJobs(systemClock, Infinity),
         isFull: false,
         isSubscribed: () => false,
       },
