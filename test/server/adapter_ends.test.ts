@@ -355,6 +355,29 @@ test("a socket works through its backlog even if other jobs keep the event loop 
   expect(lengths.length).toBe(1_200);
 });
 
+// Deno reads its sockets only while it is idle. A pause that overlaps with other work leaves no idle time.
+test("the pause between two time slices begins after the work that the handlers have left for the next turn", async () => {
+  const sim = new SimClock();
+  const events: string[] = [];
+  const clock: Clock = {
+    // The first step uses up the time slice.
+    now: () => sim.now() + (events.length > 0 ? 200 : 0),
+    wallTime: () => sim.wallTime(),
+    timer(delayMs, fire) {
+      if (delayMs > 0 && delayMs < 10) events.push("pause");
+      return sim.timer(delayMs, fire);
+    },
+  };
+  const pace = new Pace(clock, resolveLimits({}));
+  pace.later(() => {
+    events.push("first");
+    clock.timer(0, () => void events.push("work"));
+  });
+  for (const step of ["second", "third"]) pace.later(() => void events.push(step));
+  await sim.advance(10);
+  expect(events).toEqual(["first", "work", "pause", "second", "third"]);
+});
+
 test("the close timeout does not discard the backlog of a socket that has already closed", async () => {
   const lengths: number[] = [];
   const sim = new SimClock();

@@ -56,7 +56,7 @@ export class Pace {
   #isTurnOver = false;
   /** The steps of the sockets whose messages wait for a later turn: see `later()`. */
   readonly #steps = new Deque<() => void>();
-  /** How many timers `#stepAfter()` has pending. The last one to fire ends the time slice. */
+  /** How many timers `#stepSoon()` and `#pause()` have pending. The last one to fire ends the time slice. */
   #stepTimers = 0;
   /** The end of the current time slice. The slice starts with its first step, so earlier work does not shorten it. */
   #sliceEndsAt: number | undefined;
@@ -133,7 +133,7 @@ export class Pace {
   later(step: () => void): void {
     this.#steps.pushBack(step);
     this.busy();
-    this.#stepAfter(0);
+    this.#stepSoon();
   }
 
   stop(): void {
@@ -158,17 +158,31 @@ export class Pace {
    * Runs the next step, unless the time slice has ended by then. Each step has its own timer, so that the microtasks
    * of asynchronous handlers run before the next check of the time.
    */
-  #stepAfter(delayMs: number): void {
+  #stepSoon(): void {
     this.#stepTimers++;
-    this.#clock.timer(delayMs, () => {
+    this.#clock.timer(0, () => {
       const now = this.#clock.now();
       this.#sliceEndsAt ??= now + SLICE_MS;
       if (now <= this.#sliceEndsAt) this.#steps.popFront()?.();
       this.#isTurnOver = this.#steps.size > 0;
       if (--this.#stepTimers > 0) return;
       this.#sliceEndsAt = undefined;
-      for (let left = this.#steps.size; left > 0; left--) this.#stepAfter(PAUSE_MS);
+      if (this.#steps.size > 0) this.#pause();
     });
+  }
+
+  /**
+   * Starts the next time slice after a pause. The pause begins one turn later, because handlers often leave work for
+   * that turn. Otherwise, this work would fill the pause, and the event loop would never be idle.
+   */
+  #pause(): void {
+    const resume = (): void => {
+      this.#stepTimers--;
+      this.#sliceEndsAt = undefined;
+      for (let left = this.#steps.size; left > 0; left--) this.#stepSoon();
+    };
+    this.#stepTimers++;
+    this.#clock.timer(0, () => this.#clock.timer(PAUSE_MS, resume));
   }
 }
 
