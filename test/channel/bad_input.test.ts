@@ -826,9 +826,9 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test.each([[true], [{ info: "i" }]])(
-    "if authorize answers %j to 3,000 waiting requests at once, a node starts the subscriptions over several turns",
-    async (answer) => {
+  test.each([["true", true], ["an info", { info: "i" }]])(
+    "if authorize returns %s for 3,000 waiting requests at once, a node starts the subscriptions over several turns",
+    async (_, answer) => {
       const sim = new SimCluster(3);
       const node = await sim.node("a");
       const database = Promise.withResolvers<typeof answer>();
