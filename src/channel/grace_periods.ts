@@ -49,14 +49,14 @@ export class GracePeriods {
     if (this.#stopped || until <= this.#clock.now()) return;
     const people = this.#running.get(channel) ?? new Map<string, Deadline<GracePeriod>>();
     const earlier = people.get(personOf(member));
-    const weight = Math.max(period.weight, earlier?.item?.weight ?? 0);
-    const later = earlier?.item !== undefined && earlier.at > until ? earlier.item : period;
-    if (earlier !== undefined) this.#cancelDeadline(earlier);
-    people.set(
-      personOf(member),
-      this.#deadlines.add({ ...later, weight }, Math.max(until, earlier?.at ?? until)),
-    );
-    this.#weight += weight;
+    if (earlier?.item !== undefined) {
+      const weight = Math.max(period.weight, earlier.item.weight);
+      period = { ...(earlier.at > until ? earlier.item : period), weight };
+      until = Math.max(until, earlier.at);
+      this.#cancelDeadline(earlier);
+    }
+    people.set(personOf(member), this.#deadlines.add(period, until));
+    this.#weight += period.weight;
     this.#running.set(channel, people);
   }
 
