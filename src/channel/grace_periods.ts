@@ -41,8 +41,8 @@ export class GracePeriods {
 
   /**
    * Starts a grace period that ends at `until`, in `Clock.now()` milliseconds. If the person already has one,
-   * keeps the period that ends later, with the greater weight. Otherwise, a person who loses connections on two nodes
-   * could count on neither.
+   * keeps the period that ends later, and the greater of the two weights. A connection on another node has the
+   * weight 0, which must not replace the weight of a connection on this node.
    */
   start(period: GracePeriod, until: number): void {
     const { channel, member } = period;

@@ -148,8 +148,8 @@ interface Interceptor extends Pick<NodeHandlers, "upgrade" | "request"> {
   wantsUpgrade(url: string | undefined): boolean;
   wantsRequest(url: string | undefined): boolean;
   /**
-   * Called if a wanted upgrade has reached the server's listeners. Fastify causes this: its `listen()` starts a
-   * second server for the second address of localhost, which keeps using the `emit` of that moment.
+   * Called if an upgrade for Flotilla has bypassed the interceptor. If localhost has two addresses, Fastify's
+   * `listen()` starts a second server. If `attach()` runs later, that server still calls the original `emit`.
    */
   missed(): void;
 }
@@ -181,7 +181,7 @@ function intercept(server: HttpServer, interceptor: Interceptor): void {
   // Counting the listeners would not work, because libraries such as SockJS replace them all with a single one.
   const hasOtherListener = (): boolean => server.listeners("upgrade").some((each) => each !== closeUnwanted);
   // A server without `shouldUpgradeCallback` also emits upgrades that no listener handles. Their sockets would stay
-  // open forever, and so would those of missed upgrades.
+  // open forever. The same is true for upgrades that have bypassed the interceptor: see `Interceptor.missed`.
   const closeUnwanted = (incoming: unknown, stream: unknown): void => {
     const taker = takerOfUpgrade(incoming as IncomingMessage);
     taker?.missed();

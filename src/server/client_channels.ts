@@ -400,9 +400,10 @@ export class ClientChannels {
     return !this.#hasEnded && this.#subscribed.get(channel) === wish;
   }
 
-  /** Ends a subscription that has failed with `error`. If the SDK will retry, the user stays present for a while. */
+  /** Ends a subscription that has failed with `error`. If a retry may succeed, the user gets a grace period. */
   #unsubscribeAfter(error: unknown, channel: string): void {
-    // A client that can make `authorize` fail could otherwise leave members behind in any number of channels.
+    // A full node grants grace periods only in the identity's channels. Otherwise, a client could fill its memory with
+    // grace periods, by making `authorize` throw for one channel after another.
     const lacksRoom = this.#serving.channels.isFull && !this.#hasEnded && !this.#rights.isGiven(channel);
     this.#unsubscribe(channel, isPermanent(error) || lacksRoom);
   }

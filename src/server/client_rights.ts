@@ -18,7 +18,7 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 
-/** How much one answer of `authorize` counts towards the budget of `answerJobs`, in ms. */
+/** The cost of one `authorize` answer in the per-turn budget of `answerJobs`, in ms. */
 const ANSWER_MS = 0.01;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
 const SKIPPED = Symbol();

@@ -39,7 +39,7 @@ interface Tab {
   readonly name: string;
   readonly userId: string;
   readonly keepsId: boolean;
-  /** Whether the tab's identity lists the room. Such a tab never unsubscribes. */
+  /** Whether the tab's identity lists the room in `channels`. If so, the test never unsubscribes the tab. */
   readonly isListed: boolean;
   client?: FlotillaClient;
   connection?: { readonly node: Node; close(): void } | undefined;
@@ -228,7 +228,7 @@ class World {
       const { node } = tab.connection;
       const stay = tab.stay ??= { userId: tab.userId, node, from: this.#sim.clock.now(), until: Infinity };
       this.#stays.push(stay);
-      // The right to list the members may need a new call of `authorize`, which may fail.
+      // Retries, because `members()` rejects if `authorize` throws.
       const load = (): Promise<Member[] | undefined> =>
         room.members().catch((error) => hasCode(error, "handler-failed") ? load() : undefined);
       const members = await load();
@@ -269,7 +269,7 @@ class World {
       this.#log(`${tab.name} is disconnected with ${code}`);
       tab.connection = undefined;
       this.#endStay(tab);
-      // A real socket reports its end only after the closing handshake.
+      // Delays the close event, as the closing handshake of a real socket does.
       this.#sim.clock.timer(this.#pick(0, 50), () => events.close(code, reason));
       later(() => socket.lose(code, reason));
     };

@@ -356,7 +356,7 @@ test("a socket works through its backlog even if other jobs keep the event loop 
 });
 
 // Deno reads its sockets only while it is idle. A pause that overlaps with other work leaves no idle time.
-test("the pause between two time slices begins after the work that the handlers have left for the next turn", async () => {
+test("the pause between two time slices starts only after the handlers' 0 ms timers have fired", async () => {
   const sim = new SimClock();
   const events: string[] = [];
   const clock: Clock = {

@@ -85,10 +85,10 @@ describe("a server of node:http", () => {
     expect(heard).toEqual(lengths);
   });
 
-  test("attach() logs the remedy if it was called too late to get the WebSockets of Fastify's second address", async () => {
+  test("attach() logs a warning if upgrades from Fastify's second server bypass it", async () => {
     const warnings: string[] = [];
     cluster.logger = { ...cluster.logger, warn: (message) => void warnings.push(message) };
-    // This is what Fastify's `listen()` does if localhost has two addresses.
+    // Simulates Fastify, which forwards upgrades from a second server if localhost has two addresses.
     const main = createServer(), second = createServer();
     second.on("upgrade", main.emit.bind(main, "upgrade"));
     const attachment = attach(cluster, main, options);

@@ -311,7 +311,7 @@ function responseOn(stream: Duplex, incoming: IncomingMessage): ServerResponse {
 }
 
 export function isTlsServer(server: object): boolean {
-  // Both checks are needed: a secure HTTP/2 server extends only `tls.Server`, and Bun's `https.Server` does not extend it.
+  // A secure HTTP/2 server is a `tls.Server`, but not an `https.Server`. On Bun, an `https.Server` is not a `tls.Server`.
   return server instanceof TlsServer || server instanceof HttpsServer;
 }
 
