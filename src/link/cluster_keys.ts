@@ -1,5 +1,6 @@
 import { type Bytes, concatBytes, utf8 } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import { type GcmKey, gcmKey, gcmOpen, gcmSeal } from "./gcm.ts";
 import { PROTOCOL_VERSION } from "./packet.ts";
 
 /** Length of the random values in handshake messages, in bytes. */
@@ -32,10 +33,10 @@ export interface TrafficSecrets {
 export class ClusterKeys {
   /** Identifies the cluster: a truncated hash of its name. */
   readonly tag: Bytes;
-  readonly #handshakeKey: CryptoKey;
+  readonly #handshakeKey: GcmKey;
   readonly #proofKey: CryptoKey;
 
-  private constructor(tag: Bytes, handshakeKey: CryptoKey, proofKey: CryptoKey) {
+  private constructor(tag: Bytes, handshakeKey: GcmKey, proofKey: CryptoKey) {
     this.tag = tag;
     this.#handshakeKey = handshakeKey;
     this.#proofKey = proofKey;
@@ -63,7 +64,7 @@ export class ClusterKeys {
       "deriveBits",
     ]);
     const expand = (use: string): Promise<Bytes> => hkdf(root, name, `flotilla/${PROTOCOL_VERSION} ${use}`);
-    const handshakeKey = await aesKey(await expand("handshake"));
+    const handshakeKey = await gcmKey(await expand("handshake"));
     const proofKey = await crypto.subtle.importKey(
       "raw",
       await expand("proof"),
@@ -142,7 +143,7 @@ export async function sha256(...parts: readonly Bytes[]): Promise<Bytes> {
  * new key.
  */
 export interface PacketKey {
-  readonly key: CryptoKey;
+  readonly key: GcmKey;
   readonly iv: Bytes;
   /** The secret from which the next `PacketKey` is derived. */
   readonly secret: Bytes;
@@ -152,7 +153,7 @@ export async function packetKey(secret: Bytes): Promise<PacketKey> {
   const root = await crypto.subtle.importKey("raw", secret, "HKDF", false, ["deriveBits"]);
   const none = new Uint8Array(0);
   return {
-    key: await aesKey(await hkdf(root, none, "flotilla key")),
+    key: await gcmKey(await hkdf(root, none, "flotilla key")),
     iv: await hkdf(root, none, "flotilla iv", IV_BYTES),
     secret: await hkdf(root, none, "flotilla next"),
   };
@@ -165,33 +166,6 @@ export function packetNonce(iv: Bytes, number: number): Bytes {
   view.setUint32(8, view.getUint32(8) ^ (number >>> 0));
   view.setUint16(6, view.getUint16(6) ^ Math.floor(number / 4_294_967_296));
   return nonce;
-}
-
-export async function gcmSeal(
-  key: CryptoKey,
-  iv: Bytes,
-  additionalData: Bytes,
-  plain: Bytes,
-): Promise<Bytes> {
-  return new Uint8Array(await crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key, plain));
-}
-
-/** Decrypts `sealed`. Returns undefined if authentication fails (wrong key or altered data). */
-export async function gcmOpen(
-  key: CryptoKey,
-  iv: Bytes,
-  additionalData: Bytes,
-  sealed: Bytes,
-): Promise<Bytes | undefined> {
-  try {
-    return new Uint8Array(await crypto.subtle.decrypt({ name: "AES-GCM", iv, additionalData }, key, sealed));
-  } catch {
-    return undefined;
-  }
-}
-
-function aesKey(raw: Bytes): Promise<CryptoKey> {
-  return crypto.subtle.importKey("raw", raw, "AES-GCM", false, ["encrypt", "decrypt"]);
 }
 
 async function hkdf(root: CryptoKey, salt: Bytes, info: string, bytes = 32): Promise<Bytes> {

@@ -1,6 +1,7 @@
 import { type Bytes, getUint48 } from "../lib/bytes.ts";
 import type { Path } from "../transport.ts";
-import { gcmOpen, gcmSeal, type PacketKey, packetKey, packetNonce } from "./cluster_keys.ts";
+import { type PacketKey, packetKey, packetNonce } from "./cluster_keys.ts";
+import { gcmOpen, gcmSeal } from "./gcm.ts";
 import { DATA_HEADER_BYTES, encodePacket, PACKET, type PacketPlan, planBytes, SEAL_BYTES } from "./packet.ts";
 
 /**

@@ -1,7 +1,9 @@
 import { expect, test } from "bun:test";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import type { PacketPlan } from "../../src/link/packet.ts";
+import { sleep, systemClock } from "../../src/lib/clock.ts";
+import { DATA_HEADER_BYTES, type PacketPlan } from "../../src/link/packet.ts";
 import { SealedProtection } from "../../src/link/protection.ts";
+import { cryptoOperations } from "../support/pending_crypto.ts";
 
 const PING: PacketPlan = { ack: undefined, ping: true, end: undefined, datagrams: [], fragments: [] };
 
@@ -18,4 +20,51 @@ test("forged key phases do not make the receiver change its key", async () => {
     expect(await receiver.open(forged)).toBeUndefined();
   }
   for (const packet of [first, third, second]) expect(await receiver.open(packet)).toBeDefined();
+});
+
+/** Makes WebCrypto's AES-GCM wait until disposal, as if the thread pool were busy. */
+function stallThreadPool(): AsyncDisposable {
+  const { encrypt, decrypt } = crypto.subtle;
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  const waiting: Promise<unknown>[] = [];
+  const replace = (name: string, value: unknown): void =>
+    void Object.defineProperty(crypto.subtle, name, { value, configurable: true, writable: true });
+  const stalled = (original: typeof encrypt): typeof encrypt => (...parameters) => {
+    const result = released.then(() => original.apply(crypto.subtle, parameters));
+    waiting.push(result);
+    return result;
+  };
+  replace("encrypt", stalled(encrypt));
+  replace("decrypt", stalled(decrypt));
+  return {
+    async [Symbol.asyncDispose]() {
+      replace("encrypt", encrypt);
+      replace("decrypt", decrypt);
+      release();
+      await Promise.allSettled(waiting);
+      await sleep(systemClock, 0);
+    },
+  };
+}
+
+test("packets are sealed, opened and authenticated while the thread pool is stalled", async () => {
+  const [secret, other] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)];
+  const sender = new SealedProtection(secret, other);
+  const receiver = new SealedProtection(other, secret);
+  const packet = await sender.seal(7, 1, PING);
+  const items = await receiver.open(packet);
+  expect(items).toBeDefined();
+  {
+    await using _pool = stallThreadPool();
+    expect(await sender.seal(7, 1, PING)).toEqual(packet);
+    expect(await receiver.open(packet)).toEqual(items);
+    for (let at = 0; at < packet.length; at++) {
+      expect(await receiver.open(packet.map((byte, index) => index === at ? byte ^ 1 : byte)))
+        .toBeUndefined();
+      if (at >= DATA_HEADER_BYTES) expect(await receiver.open(packet.slice(0, at))).toBeUndefined();
+    }
+  }
+  const before = cryptoOperations();
+  await sender.seal(7, 2, PING);
+  expect(cryptoOperations()).toBe(before + 1);
 });
