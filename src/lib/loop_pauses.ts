@@ -1,8 +1,10 @@
 import { type Clock, sleep } from "./clock.ts";
-import { BUSY_MS_MAX, NEEDS_IDLE_TIME, PAUSE_MS } from "./server_clock.ts";
+import { BUSY_MS_MAX, NEEDS_IDLE_TIME } from "./server_clock.ts";
 
 /** The minimum time between two checks, in ms. A check may set a timer, which is too costly for every send. */
 const CHECK_INTERVAL_MS = 2;
+/** The length of a pause, in ms. A timer of 0 ms would not let the event loop become idle. */
+const PAUSE_MS = 1;
 
 /**
  * Makes an application's loop of awaited sends yield to the event loop. A send that involves no other node can

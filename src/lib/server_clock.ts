@@ -1,14 +1,19 @@
 import { type Clock, systemClock } from "./clock.ts";
 
 /**
- * Whether the runtime needs idle time to read its sockets. While calls of `setImmediate` follow each other, Deno
- * (2.9.5) checks its sockets only in every 61st turn of the event loop.
+ * Whether the runtime needs pauses to read its sockets. While calls of `setImmediate` follow each other, Deno (2.9.5)
+ * checks its sockets only in every 61st turn of the event loop.
  */
 export const NEEDS_IDLE_TIME: boolean = "Deno" in globalThis;
 /** How long a job may keep the event loop busy before it has to pause, in ms. */
 export const BUSY_MS_MAX = 20;
-/** The length of that pause, in ms. A timer of 0 ms would not let the event loop become idle. */
-export const PAUSE_MS = 1;
+/**
+ * The length of that pause, in turns of the event loop. Empty turns take about 1 ms in total. A pause of a fixed time
+ * would not do: other callers of `setImmediate`, such as a database client, can fill it.
+ */
+export const PAUSE_TURNS = 64;
+/** The longest pause, in ms. Without it, an application whose turns are all long would starve the paused jobs. */
+const PAUSE_MS_MAX = 200;
 
 /**
  * Returns a clock that briefly pauses all chains of 0 ms timers once one chain has lasted `BUSY_MS_MAX`. In a chain,
@@ -19,7 +24,8 @@ export const PAUSE_MS = 1;
 export function pausingClock(clock: Clock): Clock {
   /** While a 0 ms timer fires: when the first timer of its chain was set. */
   let chainSince: number | undefined;
-  let isPausing = false;
+  /** During a pause: the functions that continue the paused chains. */
+  let paused: Set<() => void> | undefined;
   function run(fire: () => void, since: number): void {
     chainSince = since;
     try {
@@ -28,6 +34,11 @@ export function pausingClock(clock: Clock): Clock {
       chainSince = undefined;
     }
   }
+  function pause(turnsLeft: number, endsAt: number): void {
+    if (turnsLeft > 0 && clock.now() < endsAt) return void clock.timer(0, () => pause(turnsLeft - 1, endsAt));
+    for (const resume of paused ?? []) resume();
+    paused = undefined;
+  }
   return {
     now: () => clock.now(),
     wallTime: () => clock.wallTime(),
@@ -35,15 +46,21 @@ export function pausingClock(clock: Clock): Clock {
       if (delayMs !== 0) return clock.timer(delayMs, fire);
       const since = chainSince ?? clock.now();
       if (chainSince === undefined) return clock.timer(0, () => run(fire, since));
+      const resume = (): void => void (timer = clock.timer(0, () => run(fire, clock.now())));
       let timer = clock.timer(0, () => {
-        if (!isPausing && clock.now() - since > BUSY_MS_MAX) {
-          isPausing = true;
-          clock.timer(PAUSE_MS, () => isPausing = false);
+        if (paused !== undefined) paused.add(resume);
+        else if (clock.now() - since <= BUSY_MS_MAX) run(fire, since);
+        else {
+          paused = new Set([resume]);
+          pause(PAUSE_TURNS, clock.now() + PAUSE_MS_MAX);
         }
-        if (isPausing) timer = clock.timer(PAUSE_MS, () => run(fire, clock.now()));
-        else run(fire, since);
       });
-      return { cancel: () => timer.cancel() };
+      return {
+        cancel() {
+          timer.cancel();
+          paused?.delete(resume);
+        },
+      };
     },
   };
 }

@@ -20,10 +20,10 @@ import {
 import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
-import { systemClock } from "../../src/lib/clock.ts";
+import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
-import { pausingClock } from "../../src/lib/server_clock.ts";
+import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
@@ -609,14 +609,16 @@ describe("a client", () => {
     const answeredAt: number[] = [];
     // Each list takes 100 ms to encode.
     const now = (): number => sim.clock.now() + answeredAt.length * 100;
-    const clock = pausingClock({ ...systemClock, now, timer: sim.clock.timer.bind(sim.clock) });
+    // Each turn takes 1 ms, so that pauses show in the virtual time.
+    const timer: Clock["timer"] = (delayMs, fire) => sim.clock.timer(Math.max(delayMs, 1), fire);
+    const clock = pausingClock({ ...systemClock, now, timer });
     const serving = { ...node.cluster.serving, clock };
     const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), copyIdentity({}));
     for (let count = 0; count < 10; count++) {
       void channels.answer(request(TOPIC.members, "room")).then(() => answeredAt.push(sim.clock.now()));
     }
     await sim.clock.runUntil(() => answeredAt.length === 10);
-    expect(new Set(answeredAt).size).toBeGreaterThan(3);
+    expect(Math.max(...answeredAt) - Math.min(...answeredAt)).toBeGreaterThan(3 * PAUSE_TURNS);
     await sim.stop();
   });
 
