@@ -9,7 +9,7 @@ import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { OrderedNameMap } from "../lib/name_map.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
-import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
+import { ANSWER_MS, ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
@@ -58,6 +58,12 @@ interface Wish {
  */
 type Start<Item> = (item: Item, onDecided: () => void) => Promise<void>;
 
+/** A pending check of the right to publish, which the client's publications to one channel share. */
+interface PublishCheck {
+  /** Counts one more publication, and returns the result of the check. */
+  share(): Promise<unknown>;
+}
+
 /** A client's unanswered requests for the member list of one channel. */
 interface Listings {
   /** Starts one request per turn of the event loop. */
@@ -77,7 +83,7 @@ export class ClientChannels {
    * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
    * memory.
    */
-  #publishChecks: OrderedNameMap<Promise<unknown>> | undefined;
+  #publishChecks: OrderedNameMap<PublishCheck> | undefined;
   /** The pending member-list requests, by channel. Created on first use. */
   #listings: OrderedNameMap<Listings> | undefined;
   /**
@@ -212,7 +218,7 @@ export class ClientChannels {
    * out, so that clients try again later. `backpressure` would mean that the client is in too many channels.
    */
   async #counted<Reply>(length: number, handle: () => Promise<Reply>, onRefused?: OnRefused): Promise<Reply> {
-    const { requestLoad } = this.#serving.channels;
+    const { requestLoad, answerJobs } = this.#serving.channels;
     const weight = weightOf(length);
     if (!requestLoad.take(weight, this.#openWeight)) {
       this.#serving.countRejection("too-many");
@@ -224,6 +230,8 @@ export class ClientChannels {
       throw error;
     }
     this.#openWeight += weight;
+    // A request needs up to two answers of `authorize`. They must keep up with new requests, or a burst would pile up.
+    answerJobs.extend(2 * ANSWER_MS);
     try {
       return await handle();
     } finally {
@@ -486,16 +494,22 @@ export class ClientChannels {
    * its own message. A publication that shares an older check can still overtake the subscription.
    */
   #checkPublishing(channel: string): Promise<unknown> {
-    const checks = this.#publishChecks ??= new OrderedNameMap<Promise<unknown>>();
-    let check = checks.get(channel);
-    if (check === undefined) {
-      const start = (): Promise<unknown> => this.#rights.check("publish", channel);
-      check = this.#subscribed.get(channel)?.decision?.promise.then(start) ?? start();
-      checks.set(channel, check);
-      const forget = (): void => void checks.delete(channel);
-      check.then(forget, forget);
-    }
-    return check;
+    const checks = this.#publishChecks ??= new OrderedNameMap<PublishCheck>();
+    const pending = checks.get(channel);
+    if (pending !== undefined) return pending.share();
+    let publications = 1;
+    const start = (): Promise<unknown> =>
+      this.#rights.check("publish", channel, undefined, () => publications);
+    const result = this.#subscribed.get(channel)?.decision?.promise.then(start) ?? start();
+    checks.set(channel, {
+      share() {
+        publications++;
+        return result;
+      },
+    });
+    const forget = (): void => void checks.delete(channel);
+    result.then(forget, forget);
+    return result;
   }
 }
 

@@ -19,7 +19,7 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
 const STALE_ANSWERS_MAX = 10;
 
 /** The cost of one `authorize` answer in the per-turn budget of `answerJobs`, in ms. */
-const ANSWER_MS = 0.01;
+export const ANSWER_MS = 0.01;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
 const SKIPPED = Symbol();
 
@@ -124,8 +124,15 @@ export class ClientRights {
    *
    * Calls `onRefused` synchronously with that error, while the refusal still concerns the client's current
    * credentials. By the time the caller sees the rejection, a renewal may have granted the right.
+   *
+   * `requests` returns how many requests wait for this check. The pacing of answers counts each of them.
    */
-  async check(action: Action, channel: string, onRefused?: OnRefused): Promise<Grant> {
+  async check(
+    action: Action,
+    channel: string,
+    onRefused?: OnRefused,
+    requests?: () => number,
+  ): Promise<Grant> {
     checkChannelName(channel);
     const salted = saltedKey(channel);
     const key = keyOf(action, salted);
@@ -141,7 +148,7 @@ export class ClientRights {
       const { revocations } = waiting;
       const renewals = this.#renewals;
       const cached = this.#rights.get(key);
-      const right = cached ?? { grant: this.#ask(action, channel), bytes: RIGHT_BYTES };
+      const right = cached ?? { grant: this.#ask(action, channel, requests), bytes: RIGHT_BYTES };
       this.#cache(key, right, right.bytes);
       try {
         const granted = await right.grant;
@@ -219,7 +226,7 @@ export class ClientRights {
     rightsBudget.add(this.#budgetedBytes);
   }
 
-  async #ask(action: Action, name: string): Promise<Grant> {
+  async #ask(action: Action, name: string, requests?: () => number): Promise<Grant> {
     const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
     if (this.#authorize === undefined) {
       if (this.#serving.dev) return {};
@@ -233,14 +240,14 @@ export class ClientRights {
       answer = await this.#inTurn(action, name, () => authorize({ identity, kind: "channel", name, action }));
       if (isPlainObject(answer)) answer = { ...answer };
     } catch (thrown) {
-      await this.#paceAnswer();
+      await this.#paceAnswer(requests);
       throw this.#failure(action, name, thrown);
     }
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
       if (action === "subscribe") return await this.#grantOf(answer);
       answer = true;
     }
-    await this.#paceAnswer();
+    await this.#paceAnswer(requests);
     if (answer === true) return {};
     if (answer === SKIPPED) {
       throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
@@ -285,8 +292,9 @@ export class ClientRights {
    * Spreads answers over turns of the event loop. If the database behind `authorize` stalls, thousands of calls time
    * out together, or are granted together.
    */
-  #paceAnswer(): Promise<void> {
-    return this.#serving.channels.answerJobs.spend(ANSWER_MS, this);
+  #paceAnswer(requests = (): number => 1): Promise<void> {
+    const { answerJobs } = this.#serving.channels;
+    return answerJobs.call(() => ({ result: undefined, cost: requests() * ANSWER_MS }), this);
   }
 
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */

@@ -20,7 +20,7 @@ import {
 import { SLOW_MS } from "../../src/connection/client_memory.ts";
 import type { Outbox } from "../../src/connection/outbox.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
-import { type Clock, systemClock } from "../../src/lib/clock.ts";
+import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
@@ -851,6 +851,58 @@ describe("a client", () => {
       await sim.stop();
     },
   );
+
+  test("if authorize answers 30 clients at once, a node starts their waiting publications over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const database = Promise.withResolvers<boolean>();
+    let answered = 0;
+    for (let id = 0; id < 30; id++) {
+      const channels = clientOf(node, `${id}`, () => database.promise);
+      for (let count = 0; count < 100; count++) {
+        void channels.answer(request(TOPIC.publish, encodePublish("room", "hi"))).then(() => answered++);
+      }
+    }
+    await sim.clock.advance(1_000);
+    const { channels } = node.cluster.serving;
+    const publish = channels.publish.bind(channels);
+    let started = 0;
+    channels.publish = (...parameters) => {
+      started++;
+      return publish(...parameters);
+    };
+    const inFirstTurn = new Promise<number>((resolve) => node.clock.timer(0, () => resolve(started)));
+    database.resolve(true);
+    expect(await sim.settle(inFirstTurn)).toBeLessThan(1_200);
+    await sim.clock.runUntil(() => answered === 3_000);
+    await sim.stop();
+  });
+
+  test("if authorize answers at once, a node keeps up with 3,000 new subscriptions in each turn", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const ids: string[] = [], names = Array.from({ length: 1_000 }, (_, index) => `${index}`);
+    const answers: Promise<string>[] = [];
+    const waiting = (): number =>
+      ids.flatMap((id) => names.filter((name) => !node.cluster.serving.channels.isSubscribed(id, name)))
+        .length;
+    async function burst(): Promise<number> {
+      for (let turn = 0; turn < 5; turn++) {
+        for (const id of [`ann ${turn}`, `bob ${turn}`, `cat ${turn}`]) {
+          ids.push(id);
+          const channels = clientOf(node, id, () => true);
+          answers.push(
+            ...names.map((name) => channels.answer(request(TOPIC.subscribe, encodeSubscribe(name)))),
+          );
+        }
+        await sleep(node.clock, 0);
+      }
+      return waiting();
+    }
+    expect(await sim.settle(burst())).toBeLessThan(4_000);
+    await sim.settle(Promise.all(answers));
+    await sim.stop();
+  });
 
   test("after a renewal of credentials, a node checks a client's 1,000 channels over several turns", async () => {
     const sim = new SimCluster(3);
