@@ -53,13 +53,12 @@ const TURN_SUBSCRIPTIONS = 100;
  * split across turns.
  */
 const TURN_LEAVES = 10_000;
-/** How many subscriptions the connections that `paceOpen()` admits in one turn may have in total. */
+/** How many subscriptions `paceOpen()` and `paceRenewal()` admit in one turn. */
 const TURN_JOINS = 10_000;
-/**
- * How long the node may spend on the answers of `authorize` in one turn of the event loop. Checking an invalid `info`
- * with 60,000 properties takes about 14 ms.
- */
+/** How long the node may spend on the answers of `authorize` in one turn of the event loop. */
 const TURN_ANSWERS_MS = 10;
+/** How long the node may spend on invalid `info` in one turn. An object with 60,000 properties takes about 14 ms. */
+const TURN_INFO_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
@@ -103,6 +102,8 @@ export class Channels {
   readonly authorizeCalls: PacedCalls;
   /** Paces the answers and timeouts of `authorize`, and the validation of each `info` that it returns. */
   readonly answerJobs: PacedJobs;
+  /** Paces the checks of `info`. They have their own queue, so that invalid `info` does not delay other answers. */
+  readonly infoJobs: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -141,6 +142,7 @@ export class Channels {
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.authorizeCalls = new PacedCalls(clock, Infinity);
     this.answerJobs = new PacedJobs(clock, TURN_ANSWERS_MS);
+    this.infoJobs = new PacedJobs(clock, TURN_INFO_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
@@ -380,6 +382,12 @@ export class Channels {
    * clients connect together, spreads them over turns of the event loop.
    */
   paceOpen(subscriptions: number): Promise<void> {
+    // All handshakes form one group, so that a crowd of them cannot delay a renewal until the credentials expire.
+    return this.#openJobs.spend(subscriptions, this);
+  }
+
+  /** Like `paceOpen()`, for a renewal of credentials that checks this many `subscriptions` at once. */
+  paceRenewal(subscriptions: number): Promise<void> {
     return this.#openJobs.spend(subscriptions);
   }
 

@@ -21,7 +21,7 @@ const REQUEST_CHARACTERS_MAX = 4_096;
  * credentials. The other checks are spread over later turns, because there can be thousands, and
  * `messagesPerSecond` does not limit them.
  */
-const UNPACED_CHANNELS = 16;
+export const UNPACED_CHANNELS = 16;
 /**
  * How many paced jobs one client may have. Each renewal starts a job, so rapid renewals could otherwise fill the
  * node's memory and delay the checks of all clients. An honest client may send all its saved renewals at once.

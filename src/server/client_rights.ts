@@ -243,12 +243,12 @@ export class ClientRights {
       await this.#paceAnswer(requests);
       throw this.#failure(action, name, thrown);
     }
+    let grant: Grant | undefined = answer === true ? {} : undefined;
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      if (action === "subscribe") return await this.#grantOf(answer);
-      answer = true;
+      grant = action === "subscribe" ? await this.#grantOf(answer) : {};
     }
     await this.#paceAnswer(requests);
-    if (answer === true) return {};
+    if (grant !== undefined) return grant;
     if (answer === SKIPPED) {
       throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
     }
@@ -300,10 +300,10 @@ export class ClientRights {
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
   async #grantOf(options: MemberOptions): Promise<Grant> {
     const { clock, channels } = this.#serving;
-    const result = await channels.answerJobs.call<Grant | { error: unknown }>(() => {
+    const result = await channels.infoJobs.call<Grant | { error: unknown }>(() => {
       const startedAt = clock.now();
       try {
-        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: ANSWER_MS };
+        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: 0 };
       } catch (error) {
         return { result: { error }, cost: clock.now() - startedAt };
       }

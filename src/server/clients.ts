@@ -23,7 +23,7 @@ import { isLonger } from "../lib/utf8_length.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
 import { type Admission, identify, type IdentityCopy, NO_MEMORY, originAllowed } from "./admission.ts";
-import { asChannelError, ClientChannels } from "./client_channels.ts";
+import { asChannelError, ClientChannels, UNPACED_CHANNELS } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
@@ -101,15 +101,23 @@ export function clientRoute(
       identify(request, context.remote, serving, options.authenticate);
     const closeCount = serving.channels.recentCloses.count;
     const admission = await identifyIn(c.req.raw);
-    // The identity's channels are subscribed as soon as the socket opens, so it is the handshake that has to wait.
-    const channels = admission.admitted ? admission.identity.channels : undefined;
-    if (channels !== undefined) await serving.channels.paceOpen(Object.keys(channels).length);
+    // A stalled `authenticate` may answer thousands of clients together, and their first subscriptions start at once.
+    const subscriptions = admission.admitted ? firstSubscriptions(admission.identity, c.req.url, isSdk) : 0;
+    if (subscriptions > 0) await serving.channels.paceOpen(subscriptions);
+    const identifyAgain = (request: Request): Promise<Admission> =>
+      identifyIn(request).finally(() => serving.channels.paceRenewal(UNPACED_CHANNELS));
     const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
-    return upgrade(c, opener(cluster, options, admission, arrival, identifyIn), {
+    return upgrade(c, opener(cluster, options, admission, arrival, identifyAgain), {
       ...socketOptions(arrival),
       protocol,
     });
   };
+}
+
+/** Returns how many subscriptions of a client start as soon as its socket opens. */
+function firstSubscriptions({ channels = {} }: IdentityCopy, url: string, isSdk: boolean): number {
+  const inUrl = isSdk ? 0 : channelsIn(url)?.length ?? 0;
+  return Object.keys(channels).length + Math.min(inUrl, UNPACED_CHANNELS);
 }
 
 /**

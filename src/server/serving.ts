@@ -93,6 +93,7 @@ export interface Serving {
     | "subscribe"
     | "paceSubscriptions"
     | "paceOpen"
+    | "paceRenewal"
     | "paceWatch"
     | "paceClose"
     | "unsubscribe"
@@ -105,6 +106,7 @@ export interface Serving {
     | "rightsBudget"
     | "authorizeCalls"
     | "answerJobs"
+    | "infoJobs"
     | "isFull"
     | "isSubscribed"
   >;

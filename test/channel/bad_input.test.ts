@@ -111,6 +111,24 @@ describe("a member's info", () => {
     expect(turnCallsMax).toBe(1);
   });
 
+  test("slow checks of invalid infos do not delay the right of another client to publish", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    let checks = 0;
+    const clock = { ...systemClock, now: () => checks * 20, timer: node.clock.timer.bind(node.clock) };
+    const serving = { ...node.cluster.serving, clock };
+    const info = { toJSON: () => "x".repeat(2_000 + checks++) };
+    const rightsOf = (id: string): ClientRights =>
+      new ClientRights(serving, () => ({ info }), id, copyIdentity({}));
+    const refused = Array.from(
+      { length: 50 },
+      (_, id) => codeOf(rightsOf(`${id}`).check("subscribe", "room")),
+    );
+    expect(await sim.settle(rightsOf("ann").check("publish", "room").then(() => checks))).toBeLessThan(10);
+    expect(await sim.settle(Promise.all(refused))).toEqual(Array(50).fill("too-large"));
+    await sim.stop();
+  });
+
   test("array indexes and omitted properties do not count towards the size of an info", () => {
     expect(infoOf({ info: new Array(511).fill(0) })?.length).toBe(1_023);
     expect(infoOf({ info: { ["x".repeat(2_000)]: undefined } })).toBe("{}");
@@ -1032,6 +1050,26 @@ describe("a client", () => {
       await until("all clients are admitted", () => admitted() === 12);
     } finally {
       for (const client of clients) client.destroy();
+      await listener.close();
+    }
+    await sim.stop();
+  });
+
+  test("a client whose URL lists channels waits for a later turn if this turn has admitted too many subscriptions", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    const listener = await serve(cluster, { port: 0, authenticate: () => ({}), authorize: () => true });
+    await cluster.serving.channels.paceOpen(10_000);
+    const ann = await RawClient.connect(listener.port, "/ws?channel=news");
+    const bob = await RawClient.connect(listener.port, "/ws");
+    try {
+      await until("the client without channels is admitted", () => bob.status === 101);
+      await (await fetch(`${listener.url}/healthz`)).text();
+      expect(ann.status).not.toBe(101);
+      await sim.clock.advance(1);
+      await until("the other client is admitted", () => ann.status === 101);
+    } finally {
+      for (const client of [ann, bob]) client.destroy();
       await listener.close();
     }
     await sim.stop();
