@@ -1,5 +1,5 @@
 import { type Clock, sleep } from "./clock.ts";
-import { BUSY_MS_MAX, NEEDS_IDLE_TIME } from "./server_clock.ts";
+import { afterPauseTurns, BUSY_MS_MAX, NEEDS_IDLE_TIME } from "./server_clock.ts";
 
 /** The minimum time between two checks, in ms. A check may set a timer, which is too costly for every send. */
 const CHECK_INTERVAL_MS = 2;
@@ -39,13 +39,14 @@ export class LoopPauses {
 
   /** Starts a pause, unless one is in progress. */
   pause(): void {
-    // Starts the timer in the next turn of the event loop. It could otherwise expire while this turn is still running.
-    this.#pause ??= sleep(this.#clock, 0)
-      .then(() => sleep(this.#clock, PAUSE_MS))
-      .then(() => {
-        this.#pause = undefined;
-        this.#busyMs = 0;
-      });
+    this.#pause ??= Promise.all([
+      // Starts the timer in the next turn of the event loop. It could otherwise expire while this turn is still running.
+      sleep(this.#clock, 0).then(() => sleep(this.#clock, PAUSE_MS)),
+      NEEDS_IDLE_TIME && new Promise<void>((resolve) => afterPauseTurns(this.#clock, resolve)),
+    ]).then(() => {
+      this.#pause = undefined;
+      this.#busyMs = 0;
+    });
   }
 
   #check(now: number): void {

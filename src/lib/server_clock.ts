@@ -9,11 +9,19 @@ export const NEEDS_IDLE_TIME: boolean = "Deno" in globalThis;
 export const BUSY_MS_MAX = 20;
 /**
  * The length of that pause, in turns of the event loop. Empty turns take about 1 ms in total. A pause of a fixed time
- * would not do: other callers of `setImmediate`, such as a database client, can fill it.
+ * would not do: other work, such as a database client or writes to TLS sockets, can fill it.
  */
 export const PAUSE_TURNS = 64;
 /** The longest pause, in ms. Without it, an application whose turns are all long would starve the paused jobs. */
 const PAUSE_MS_MAX = 200;
+
+/** Calls `resume` after `PAUSE_TURNS` turns of the event loop, when Deno has checked its sockets. */
+export function afterPauseTurns(clock: Clock, resume: () => void): void {
+  const endsAt = clock.now() + PAUSE_MS_MAX;
+  let turnsLeft = PAUSE_TURNS;
+  const turn = (): void => turnsLeft-- > 0 && clock.now() < endsAt ? void clock.timer(0, turn) : resume();
+  turn();
+}
 
 /**
  * Returns a clock that briefly pauses all chains of 0 ms timers once one chain has lasted `BUSY_MS_MAX`. In a chain,
@@ -34,8 +42,7 @@ export function pausingClock(clock: Clock): Clock {
       chainSince = undefined;
     }
   }
-  function pause(turnsLeft: number, endsAt: number): void {
-    if (turnsLeft > 0 && clock.now() < endsAt) return void clock.timer(0, () => pause(turnsLeft - 1, endsAt));
+  function endPause(): void {
     for (const resume of paused ?? []) resume();
     paused = undefined;
   }
@@ -52,7 +59,7 @@ export function pausingClock(clock: Clock): Clock {
         else if (clock.now() - since <= BUSY_MS_MAX) run(fire, since);
         else {
           paused = new Set([resume]);
-          pause(PAUSE_TURNS, clock.now() + PAUSE_MS_MAX);
+          afterPauseTurns(clock, endPause);
         }
       });
       return {

@@ -25,6 +25,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
 import { type CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
+import { afterPauseTurns, NEEDS_IDLE_TIME } from "../lib/server_clock.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -383,17 +384,22 @@ export class Publisher implements LinkService {
     return new Promise((resolve) => this.#queue.pushBack({ attempt, bytes, resolve }));
   }
 
-  /** Passes on the queued messages in one loop, so that each socket can send them in one write. */
   #resumeLater(): void {
-    this.#context.clock.timer(PAUSE_MS, () => {
-      for (let first = this.#queue.front(); first !== undefined; first = this.#queue.front()) {
-        const result = first.attempt();
-        if (result === undefined) return this.#resumeLater();
-        this.#queue.popFront();
-        this.#waiting.give(first.bytes);
-        first.resolve(result);
-      }
-    });
+    const { clock } = this.#context;
+    const wait = (): void => void clock.timer(PAUSE_MS, () => this.#resume());
+    if (NEEDS_IDLE_TIME && this.#turnCopies > 0) afterPauseTurns(clock, wait);
+    else wait();
+  }
+
+  /** Passes on the queued messages in one loop, so that each socket can send them in one write. */
+  #resume(): void {
+    for (let first = this.#queue.front(); first !== undefined; first = this.#queue.front()) {
+      const result = first.attempt();
+      if (result === undefined) return this.#resumeLater();
+      this.#queue.popFront();
+      this.#waiting.give(first.bytes);
+      first.resolve(result);
+    }
   }
 
   /**

@@ -1,10 +1,12 @@
 import { once } from "node:events";
 import net from "node:net";
 import { describe, expect, test } from "bun:test";
-import { createCluster } from "../../mod.ts";
+import { createCluster, type ServableCluster, silentLogger } from "../../mod.ts";
 import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
+import { LoopPauses } from "../../src/lib/loop_pauses.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
+import { FakeSink } from "../support/fake_sink.ts";
 
 describe("systemClock", () => {
   test("a 0 ms timer fires in a later turn of the event loop, even if the runtime lacks setImmediate", async () => {
@@ -27,47 +29,75 @@ describe("systemClock", () => {
   });
 });
 
-describe("the clock of a node", () => {
-  test.each([
-    ["idle", 0],
-    ["busy too", 3],
-  ])(
-    "lets the node read its sockets between the turns of a long job (other code is %s)",
-    async (_, otherTurns) => {
-      const { clock } = createCluster({ nodeId: "a", dev: true }).serving;
-      const server = net.createServer().listen(0, "127.0.0.1");
-      await once(server, "listening");
-      const sender = net.connect((server.address() as net.AddressInfo).port, "127.0.0.1").setNoDelay();
-      const [[receiver]] = await Promise.all([once(server, "connection"), once(sender, "connect")]);
-      let reads = 0;
-      receiver.on("data", () => reads++);
-      const { promise: done, resolve } = Promise.withResolvers<void>();
-      function work(ms: number): void {
-        for (const until = clock.now() + ms; clock.now() < until;);
-      }
-      function otherWork(turnsLeft: number): void {
-        if (turnsLeft === 0) return;
-        work(2);
-        setImmediate(otherWork, turnsLeft - 1);
-      }
-      function* job() {
-        for (let turn = 0; turn < 20; turn++) {
-          sender.write("x");
-          work(10);
-          otherWork(otherTurns);
-          yield 1;
-        }
-        resolve();
-      }
-      new PacedJobs(clock, 1).run(job());
-      await done;
-      sender.destroy();
-      receiver.destroy();
-      server.close();
-      expect(reads).toBeGreaterThan(2);
-    },
-  );
+/**
+ * Returns how often a socket is read while `run` works. Each `step()` writes to that socket and blocks for 10 ms. Then
+ * other code fills the next three turns, as a database client or a TLS socket may.
+ */
+async function readsDuring(run: (step: () => void) => Promise<unknown>): Promise<number> {
+  const server = net.createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const sender = net.connect((server.address() as net.AddressInfo).port, "127.0.0.1").setNoDelay();
+  const [[receiver]] = await Promise.all([once(server, "connection"), once(sender, "connect")]);
+  let reads = 0;
+  receiver.on("data", () => reads++);
+  function work(ms: number, turnsLeft: number): void {
+    for (const until = systemClock.now() + ms; systemClock.now() < until;);
+    if (turnsLeft > 0) setImmediate(work, 2, turnsLeft - 1);
+  }
+  await run(() => {
+    sender.write("x");
+    work(10, 3);
+  });
+  sender.destroy();
+  receiver.destroy();
+  server.close();
+  return reads;
+}
 
+describe("a node reads its sockets", () => {
+  const newNode = (): ServableCluster =>
+    createCluster({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
+
+  test("between the turns of a long job", async () => {
+    const jobs = new PacedJobs(newNode().serving.clock, 1);
+    const work = (step: () => void) => () => ({ result: step(), cost: 1 });
+    const reads = await readsDuring((step) =>
+      Promise.all(Array.from({ length: 20 }, () => jobs.call(work(step))))
+    );
+    expect(reads).toBeGreaterThan(2);
+  });
+
+  test("during a loop of awaited sends", async () => {
+    const pauses = new LoopPauses(newNode().serving.clock);
+    const reads = await readsDuring(async (step) => {
+      for (let count = 0; count < 20; count++) {
+        step();
+        await pauses.afterSend();
+      }
+    });
+    expect(reads).toBeGreaterThan(2);
+  });
+
+  test("during a burst of publications", async () => {
+    const cluster = newNode();
+    await cluster.start();
+    let onSend = (): void => {};
+    for (let id = 0; id < 400; id++) {
+      const sink = Object.assign(new FakeSink(systemClock), { send: () => (onSend(), true) });
+      cluster.registerConnection(`${id}`, {}, sink);
+      await cluster.channel("room").add(`${id}`);
+    }
+    const reads = await readsDuring((step) => {
+      let copies = 0;
+      onSend = () => void (copies++ % 40_000 === 0 && step());
+      return Promise.all(Array.from({ length: 800 }, () => cluster.channel("room").publish("x")));
+    });
+    await cluster.shutdown({ force: true });
+    expect(reads).toBeGreaterThan(4);
+  });
+});
+
+describe("the clock of a node", () => {
   /** Returns a pausing clock whose turns the test runs by hand. `turn(ms)` runs one turn that takes `ms`. */
   function manualTurns(): { clock: Clock; turn(ms?: number): void } {
     const due = new Set<{ fire(): void }>();

@@ -44,7 +44,7 @@ test("the timer of a pause starts in the next turn of the event loop", async () 
     },
   });
   pauses.pause();
-  expect(delays).toEqual([0]);
+  expect(delays).not.toContain(1);
   await sim.advance(0);
-  expect(delays).toEqual([0, 1]);
+  expect(delays).toContain(1);
 });
