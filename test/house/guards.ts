@@ -705,8 +705,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients whose identities list many channels block a node by connecting at the same time",
     file: "src/channel/channels.ts",
-    guard: "this.#openJobs.spend(subscriptions)",
-    instead: "this.#openJobs.spend(0)",
+    guard: "this.#openJobs.spend(subscriptions, this)",
+    instead: "this.#openJobs.spend(0, this)",
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "if clients whose identities list 1,000 channels connect at once, a node admits them over several turns",
@@ -1221,8 +1221,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "any truthy result of authorize allows an action",
     file: "src/server/client_rights.ts",
-    guard: "if (answer === true) return {};",
-    instead: "if (answer) return {};",
+    guard: "answer === true ? {} : undefined",
+    instead: "answer ? {} : undefined",
     testFile: "test/channel/rights.test.ts",
     testName: "a client is refused, and the node logs an error, if authorize returns an empty array",
   },
