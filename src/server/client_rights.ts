@@ -243,12 +243,11 @@ export class ClientRights {
       await this.#paceAnswer(requests);
       throw this.#failure(action, name, thrown);
     }
-    let grant: Grant | undefined = answer === true ? {} : undefined;
-    if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      grant = action === "subscribe" ? await this.#grantOf(answer) : {};
-    }
     await this.#paceAnswer(requests);
-    if (grant !== undefined) return grant;
+    if (answer === true) return {};
+    if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
+      return action === "subscribe" ? await this.#grantOf(answer) : {};
+    }
     if (answer === SKIPPED) {
       throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
     }

@@ -129,6 +129,21 @@ describe("a member's info", () => {
     await sim.stop();
   });
 
+  test("if authorize answers 3,000 requests at once, a node encodes their infos over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const database = Promise.withResolvers<{ info: unknown }>();
+    const rights = new ClientRights(node.cluster.serving, () => database.promise, "ann", copyIdentity({}));
+    const checks = Array.from({ length: 3_000 }, (_, index) => rights.check("subscribe", `${index}`));
+    await sim.clock.advance(1_000);
+    let calls = 0;
+    const inFirstTurn = new Promise<number>((resolve) => node.clock.timer(0, () => resolve(calls)));
+    database.resolve({ info: { toJSON: () => calls++ } });
+    await sim.settle(Promise.all(checks));
+    expect(await inFirstTurn).toBeLessThan(calls / 2);
+    await sim.stop();
+  });
+
   test("array indexes and omitted properties do not count towards the size of an info", () => {
     expect(infoOf({ info: new Array(511).fill(0) })?.length).toBe(1_023);
     expect(infoOf({ info: { ["x".repeat(2_000)]: undefined } })).toBe("{}");

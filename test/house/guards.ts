@@ -1221,8 +1221,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "any truthy result of authorize allows an action",
     file: "src/server/client_rights.ts",
-    guard: "answer === true ? {} : undefined",
-    instead: "answer ? {} : undefined",
+    guard: "if (answer === true) return {};",
+    instead: "if (answer) return {};",
     testFile: "test/channel/rights.test.ts",
     testName: "a client is refused, and the node logs an error, if authorize returns an empty array",
   },
