@@ -36,22 +36,27 @@ export class SealedProtection implements Protection {
   readonly sealed = true;
   readonly #keyPacketsMax: number;
   #sendKey: Promise<PacketKey>;
+  /** The next keys are derived in advance, because the thread pool may be stalled when they are needed. */
+  #nextSendKey: Promise<PacketKey>;
   #sendPhase = 0;
   #sealedPackets = 0;
   #previousKey: Promise<PacketKey> | undefined;
   #receiveKey: Promise<PacketKey>;
-  #nextKey: Promise<PacketKey> | undefined;
+  #nextKey: Promise<PacketKey>;
   #receivePhase = 0;
 
   constructor(sendSecret: Bytes, receiveSecret: Bytes, keyPacketsMax: number = KEY_PACKETS_MAX) {
     this.#sendKey = packetKey(sendSecret);
+    this.#nextSendKey = keyAfter(this.#sendKey);
     this.#receiveKey = packetKey(receiveSecret);
+    this.#nextKey = keyAfter(this.#receiveKey);
     this.#keyPacketsMax = keyPacketsMax;
   }
 
   seal(tag: number, number: number, plan: PacketPlan, path?: Path): Promise<Bytes> {
     if (this.#sealedPackets === this.#keyPacketsMax) {
-      this.#sendKey = this.#sendKey.then(({ secret }) => packetKey(secret));
+      this.#sendKey = this.#nextSendKey;
+      this.#nextSendKey = keyAfter(this.#sendKey);
       this.#sendPhase = (this.#sendPhase + 1) & 0xff;
       this.#sealedPackets = 0;
     }
@@ -70,16 +75,20 @@ export class SealedProtection implements Protection {
     if (ahead === 0) return await openWith(this.#receiveKey, packet);
     if (ahead === 0xff && this.#previousKey !== undefined) return await openWith(this.#previousKey, packet);
     if (ahead !== 1) return undefined;
-    const next = this.#nextKey ??= this.#receiveKey.then(({ secret }) => packetKey(secret));
+    const next = this.#nextKey;
     const items = await openWith(next, packet);
     if (items !== undefined && this.#nextKey === next) {
       this.#previousKey = this.#receiveKey;
       this.#receiveKey = next;
-      this.#nextKey = undefined;
+      this.#nextKey = keyAfter(next);
       this.#receivePhase = phase;
     }
     return items;
   }
+}
+
+async function keyAfter(key: Promise<PacketKey>): Promise<PacketKey> {
+  return await packetKey((await key).secret);
 }
 
 function allocate(length: number, path: Path | undefined): Bytes {

@@ -3,7 +3,8 @@ import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { DATA_HEADER_BYTES, type PacketPlan } from "../../src/link/packet.ts";
 import { SealedProtection } from "../../src/link/protection.ts";
-import { cryptoOperations } from "../support/pending_crypto.ts";
+import { cryptoOperations, pendingCrypto } from "../support/pending_crypto.ts";
+import { until } from "../support/until.ts";
 
 const PING: PacketPlan = { ack: undefined, ping: true, end: undefined, datagrams: [], fragments: [] };
 
@@ -22,24 +23,26 @@ test("forged key phases do not make the receiver change its key", async () => {
   for (const packet of [first, third, second]) expect(await receiver.open(packet)).toBeDefined();
 });
 
-/** Makes WebCrypto's AES-GCM wait until disposal, as if the thread pool were busy. */
+/** Makes WebCrypto's AES-GCM and HKDF wait until disposal, as if the thread pool were busy. */
 function stallThreadPool(): AsyncDisposable {
-  const { encrypt, decrypt } = crypto.subtle;
+  const { encrypt, decrypt, deriveBits } = crypto.subtle;
   const { promise: released, resolve: release } = Promise.withResolvers<void>();
   const waiting: Promise<unknown>[] = [];
   const replace = (name: string, value: unknown): void =>
     void Object.defineProperty(crypto.subtle, name, { value, configurable: true, writable: true });
-  const stalled = (original: typeof encrypt): typeof encrypt => (...parameters) => {
+  const stalled = (original: (...parameters: never[]) => Promise<unknown>) => (...parameters: never[]) => {
     const result = released.then(() => original.apply(crypto.subtle, parameters));
     waiting.push(result);
     return result;
   };
   replace("encrypt", stalled(encrypt));
   replace("decrypt", stalled(decrypt));
+  replace("deriveBits", stalled(deriveBits));
   return {
     async [Symbol.asyncDispose]() {
       replace("encrypt", encrypt);
       replace("decrypt", decrypt);
+      replace("deriveBits", deriveBits);
       release();
       await Promise.allSettled(waiting);
       await sleep(systemClock, 0);
@@ -54,6 +57,7 @@ test("packets are sealed, opened and authenticated while the thread pool is stal
   const packet = await sender.seal(7, 1, PING);
   const items = await receiver.open(packet);
   expect(items).toBeDefined();
+  await until("the next keys are derived", () => pendingCrypto() === 0);
   {
     await using _pool = stallThreadPool();
     expect(await sender.seal(7, 1, PING)).toEqual(packet);
@@ -67,4 +71,16 @@ test("packets are sealed, opened and authenticated while the thread pool is stal
   const before = cryptoOperations();
   await sender.seal(7, 2, PING);
   expect(cryptoOperations()).toBe(before + 1);
+});
+
+test("a key is replaced while the thread pool is stalled", async () => {
+  const [secret, other] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)];
+  const sender = new SealedProtection(secret, other, 1);
+  const receiver = new SealedProtection(other, secret, 1);
+  await sender.seal(7, 1, PING);
+  await until("the next keys are derived", () => pendingCrypto() === 0);
+  await using _pool = stallThreadPool();
+  const packet = await sender.seal(7, 2, PING);
+  expect(packet[1]).toBe(1);
+  expect(await receiver.open(packet)).toBeDefined();
 });
