@@ -1,5 +1,5 @@
 import { type Clock, sleep } from "./clock.ts";
-import { afterPauseTurns, BUSY_MS_MAX, NEEDS_IDLE_TIME } from "./server_clock.ts";
+import { BUSY_MS_MAX, NEEDS_IDLE_TIME, TurnPauses } from "./server_clock.ts";
 
 /** The minimum time between two checks, in ms. A check may set a timer, which is too costly for every send. */
 const CHECK_INTERVAL_MS = 2;
@@ -12,6 +12,7 @@ const PAUSE_MS = 1;
  */
 export class LoopPauses {
   readonly #clock: Clock;
+  readonly #turnPauses: TurnPauses;
   #checkedAt = -Infinity;
   #hasCheckedInTurn = false;
   /** The time from the first to the latest check of this turn. With `NEEDS_IDLE_TIME`, turns add up until a pause. */
@@ -20,6 +21,7 @@ export class LoopPauses {
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.#turnPauses = new TurnPauses(clock);
   }
 
   /**
@@ -42,7 +44,7 @@ export class LoopPauses {
     this.#pause ??= Promise.all([
       // Starts the timer in the next turn of the event loop. It could otherwise expire while this turn is still running.
       sleep(this.#clock, 0).then(() => sleep(this.#clock, PAUSE_MS)),
-      NEEDS_IDLE_TIME && new Promise<void>((resolve) => afterPauseTurns(this.#clock, resolve)),
+      NEEDS_IDLE_TIME && this.#turnPauses.isDue && this.#turnPauses.pause(),
     ]).then(() => {
       this.#pause = undefined;
       this.#busyMs = 0;

@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from "./clock.ts";
+import { type Clock, sleep, systemClock, type Timer } from "./clock.ts";
 
 /**
  * Whether the runtime needs pauses to read its sockets. While calls of `setImmediate` follow each other, Deno (2.9.5)
@@ -7,20 +7,43 @@ import { type Clock, systemClock } from "./clock.ts";
 export const NEEDS_IDLE_TIME: boolean = "Deno" in globalThis;
 /** How long a job may keep the event loop busy before it has to pause, in ms. */
 export const BUSY_MS_MAX = 20;
-/**
- * The length of that pause, in turns of the event loop. Empty turns take about 1 ms in total. A pause of a fixed time
- * would not do: other work, such as a database client or writes to TLS sockets, can fill it.
- */
+/** The length of a pause, in turns of the event loop. Empty turns take about 1 ms in total. */
 export const PAUSE_TURNS = 64;
-/** The longest pause, in ms. Without it, an application whose turns are all long would starve the paused jobs. */
-const PAUSE_MS_MAX = 200;
+/** If the application fills a pause, the paused work may then run this many times as long without a pause. */
+const WORK_PER_PAUSE = 4;
+/** The limit for that time, in ms. */
+const WORK_MS_MAX = 1_000;
 
-/** Calls `resume` after `PAUSE_TURNS` turns of the event loop, when Deno has checked its sockets. */
-export function afterPauseTurns(clock: Clock, resume: () => void): void {
-  const endsAt = clock.now() + PAUSE_MS_MAX;
-  let turnsLeft = PAUSE_TURNS;
-  const turn = (): void => turnsLeft-- > 0 && clock.now() < endsAt ? void clock.timer(0, turn) : resume();
-  turn();
+/**
+ * Pauses for as many turns as Deno needs to check its sockets. A pause of a fixed time would not do, because other
+ * work can fill it. If the application keeps every turn busy, pauses become long. They then also become rare, so that
+ * the paused work does not starve.
+ */
+export class TurnPauses {
+  readonly #clock: Clock;
+  #dueAt = -Infinity;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** False for a while after a long pause. */
+  get isDue(): boolean {
+    return this.#clock.now() >= this.#dueAt;
+  }
+
+  async pause(): Promise<void> {
+    const clock = this.#clock;
+    const turnsMs: number[] = [];
+    while (turnsMs.length < PAUSE_TURNS) {
+      const since = clock.now();
+      await sleep(clock, 0);
+      turnsMs.push(clock.now() - since);
+    }
+    // The median ignores the few turns that finish the paused work, such as its writes to TLS sockets.
+    const medianMs = turnsMs.sort((a, b) => a - b)[PAUSE_TURNS / 2] as number;
+    this.#dueAt = clock.now() + Math.min(medianMs * PAUSE_TURNS * WORK_PER_PAUSE, WORK_MS_MAX);
+  }
 }
 
 /**
@@ -30,6 +53,7 @@ export function afterPauseTurns(clock: Clock, resume: () => void): void {
  * end of a turn.
  */
 export function pausingClock(clock: Clock): Clock {
+  const pauses = new TurnPauses(clock);
   /** While a 0 ms timer fires: when the first timer of its chain was set. */
   let chainSince: number | undefined;
   /** During a pause: the functions that continue the paused chains. */
@@ -53,18 +77,18 @@ export function pausingClock(clock: Clock): Clock {
       if (delayMs !== 0) return clock.timer(delayMs, fire);
       const since = chainSince ?? clock.now();
       if (chainSince === undefined) return clock.timer(0, () => run(fire, since));
+      // The pause begins here and not when a timer fires, so that it does not separate the timers of one turn.
+      if (paused === undefined && clock.now() - since > BUSY_MS_MAX && pauses.isDue) {
+        paused = new Set();
+        void pauses.pause().then(endPause);
+      }
+      if (paused === undefined) return clock.timer(0, () => run(fire, since));
+      let timer: Timer | undefined;
       const resume = (): void => void (timer = clock.timer(0, () => run(fire, clock.now())));
-      let timer = clock.timer(0, () => {
-        if (paused !== undefined) paused.add(resume);
-        else if (clock.now() - since <= BUSY_MS_MAX) run(fire, since);
-        else {
-          paused = new Set([resume]);
-          afterPauseTurns(clock, endPause);
-        }
-      });
+      paused.add(resume);
       return {
         cancel() {
-          timer.cancel();
+          timer?.cancel();
           paused?.delete(resume);
         },
       };

@@ -25,7 +25,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
 import { type CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
-import { afterPauseTurns, NEEDS_IDLE_TIME } from "../lib/server_clock.ts";
+import { NEEDS_IDLE_TIME, TurnPauses } from "../lib/server_clock.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -134,6 +134,7 @@ export interface PublisherContext {
 
 export class Publisher implements LinkService {
   readonly #context: PublisherContext;
+  readonly #turnPauses: TurnPauses;
   /** Tracks the publications for which a peer has not yet reported its delivery result. */
   readonly #answers: Requests<Published>;
   /** By nodeId. */
@@ -163,6 +164,7 @@ export class Publisher implements LinkService {
   /** Registers the publisher with the links. Must run before the links start. */
   constructor(context: PublisherContext) {
     this.#context = context;
+    this.#turnPauses = new TurnPauses(context.clock);
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
     this.#share = new ByteBudget(context.memory.bytesMax / MEMORY_SHARE);
@@ -387,8 +389,9 @@ export class Publisher implements LinkService {
   #resumeLater(): void {
     const { clock } = this.#context;
     const wait = (): void => void clock.timer(PAUSE_MS, () => this.#resume());
-    if (NEEDS_IDLE_TIME && this.#turnCopies > 0) afterPauseTurns(clock, wait);
-    else wait();
+    if (NEEDS_IDLE_TIME && this.#turnCopies > 0 && this.#turnPauses.isDue) {
+      void this.#turnPauses.pause().then(wait);
+    } else wait();
   }
 
   /** Passes on the queued messages in one loop, so that each socket can send them in one write. */

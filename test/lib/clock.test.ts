@@ -2,10 +2,10 @@ import { once } from "node:events";
 import net from "node:net";
 import { describe, expect, test } from "bun:test";
 import { createCluster, type ServableCluster, silentLogger } from "../../mod.ts";
-import { type Clock, systemClock, type Timer } from "../../src/lib/clock.ts";
+import { type Clock, sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { LoopPauses } from "../../src/lib/loop_pauses.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
-import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
+import { PAUSE_TURNS, pausingClock, TurnPauses } from "../../src/lib/server_clock.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 
 describe("systemClock", () => {
@@ -97,48 +97,93 @@ describe("a node reads its sockets", () => {
   });
 });
 
-describe("the clock of a node", () => {
-  /** Returns a pausing clock whose turns the test runs by hand. `turn(ms)` runs one turn that takes `ms`. */
-  function manualTurns(): { clock: Clock; turn(ms?: number): void } {
-    const due = new Set<{ fire(): void }>();
-    let now = 0;
-    function timer(_: number, fire: () => void): Timer {
+describe("on Deno, the clock of a node", () => {
+  /** A clock whose turns the test runs by hand. Time passes only in `work()`. */
+  class ManualClock implements Clock {
+    readonly #due = new Set<{ fire(): void }>();
+    #now = 0;
+    now = (): number => this.#now;
+    wallTime = this.now;
+
+    timer(_: number, fire: () => void): Timer {
       const entry = { fire };
-      due.add(entry);
-      return { cancel: () => void due.delete(entry) };
+      this.#due.add(entry);
+      return { cancel: () => void this.#due.delete(entry) };
     }
-    function turn(ms = 0): void {
-      for (const entry of [...due]) if (due.delete(entry)) entry.fire();
-      now += ms;
+
+    work(ms: number): void {
+      this.#now += ms;
     }
-    return { clock: pausingClock({ ...systemClock, timer, now: () => now }), turn };
+
+    /** Runs `count` turns, in each of which other code works for `otherMs`. */
+    async turns(count: number, otherMs = 0): Promise<void> {
+      for (let turn = 0; turn < count; turn++) {
+        this.work(otherMs);
+        for (const entry of [...this.#due]) if (this.#due.delete(entry)) entry.fire();
+        await sleep(systemClock, 0);
+      }
+    }
   }
 
-  test("on Deno, pauses only the 0 ms timers that continue a long chain, and can still cancel them", () => {
-    const { clock, turn } = manualTurns();
+  test("pauses only the 0 ms timers that continue a long chain, and can still cancel them", async () => {
+    const manual = new ManualClock();
+    const clock = pausingClock(manual);
     const fired: string[] = [];
     const timer = (name: string): Timer => clock.timer(0, () => void fired.push(name));
     const cancelled: Timer[] = [];
     clock.timer(0, () => {
+      manual.work(100);
       timer("chained");
       cancelled.push(timer("cancelled in the pause"), timer("cancelled at its end"));
     });
-    turn(100);
-    turn();
+    await manual.turns(1);
     timer("single");
     cancelled[0]?.cancel();
-    for (let count = 0; count < PAUSE_TURNS; count++) turn();
+    await manual.turns(PAUSE_TURNS);
     expect(fired).toEqual(["single"]);
     cancelled[1]?.cancel();
-    turn();
+    await manual.turns(1);
     expect(fired).toEqual(["single", "chained"]);
   });
 
-  test("on Deno, ends a pause early if the application's turns are long", () => {
-    const { clock, turn } = manualTurns();
+  test("does not pause between two timers that were set together", async () => {
+    const manual = new ManualClock();
+    const clock = pausingClock(manual);
     let hasFired = false;
-    clock.timer(0, () => clock.timer(0, () => hasFired = true));
-    for (let count = 0; count < 5; count++) turn(100);
+    clock.timer(0, () => {
+      clock.timer(0, () => manual.work(100));
+      clock.timer(0, () => hasFired = true);
+    });
+    await manual.turns(2);
     expect(hasFired).toBe(true);
+  });
+
+  test.each([1, 4, 10])(
+    "pauses a job for less than half of the time if other code works %d ms in each turn",
+    async (otherMs) => {
+      const manual = new ManualClock();
+      const clock = pausingClock(manual);
+      let steps = 0;
+      function step(): void {
+        steps++;
+        manual.work(10);
+        clock.timer(0, step);
+      }
+      clock.timer(0, step);
+      await manual.turns(400, otherMs);
+      expect(steps * (10 + otherMs)).toBeGreaterThan(manual.now() / 2);
+    },
+  );
+
+  test("neither shortens nor skips a pause because its first turns are long", async () => {
+    const manual = new ManualClock();
+    let hasEnded = false;
+    const pauses = new TurnPauses(manual);
+    void pauses.pause().then(() => hasEnded = true);
+    await manual.turns(2, 1_000);
+    await manual.turns(PAUSE_TURNS - 3);
+    expect(hasEnded).toBe(false);
+    await manual.turns(1);
+    expect([hasEnded, pauses.isDue]).toEqual([true, true]);
   });
 });
