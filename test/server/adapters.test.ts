@@ -175,6 +175,19 @@ describe("requests", () => {
     expect(errors).toEqual([]);
   });
 
+  test("a listener does not reopen its port just because the event loop is never idle", async () => {
+    const errors: string[] = [];
+    const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
+    const listener = await listen({ port: 0, clock: fasterClock(100), logger, fetch: () => new Response() });
+    for (let turn = 0; turn < 300; turn++) {
+      const end = performance.now() + 2;
+      while (performance.now() < end);
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    await listener.close();
+    expect(errors).toEqual([]);
+  });
+
   test("listen() rejects a port that is in use, and the error names the address", async () => {
     await expect(listen({ port: fixture.listener.port, fetch: () => new Response() })).rejects.toMatchObject({
       code: "invalid-option",

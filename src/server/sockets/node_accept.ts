@@ -4,8 +4,9 @@
  */
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
-import { every, type Timer } from "../../lib/clock.ts";
+import { type Clock, every, type Timer } from "../../lib/clock.ts";
 import { isPermitted } from "../../lib/runtime.ts";
+import { TurnPauses } from "../../lib/server_clock.ts";
 import { hostAndPort, localAddress } from "../address.ts";
 import type { ListenSettings } from "../contract.ts";
 
@@ -28,6 +29,8 @@ const ACCEPT_MS_MAX = 1_000;
  * to accept.
  */
 const ACCEPT_TURNS_MIN = 10;
+/** The process counts as idle if two pauses of `TurnPauses` take less than this many ms. */
+const IDLE_PAUSES_MS = 100;
 
 export interface Accepting {
   readonly port: number;
@@ -128,8 +131,12 @@ function watchSilence(
     test.on("error", () => undefined);
     server.once("connection", () => test.destroy());
     let turns = 0;
-    giveUp = every(clock, ACCEPT_MS_MAX / ACCEPT_TURNS_MIN, () => {
-      if (++turns < ACCEPT_TURNS_MIN) return;
+    const ownTimer = giveUp = every(clock, ACCEPT_MS_MAX / ACCEPT_TURNS_MIN, async () => {
+      if (++turns !== ACCEPT_TURNS_MIN) return;
+      const wasIdle = await isIdle(clock);
+      if (giveUp !== ownTimer) return;
+      // A saturated process checks its sockets rarely. Reopening would reset the connections that wait for it.
+      if (!wasIdle) return void (turns = 0);
       endTest();
       test.destroy();
       logger.error("the listener no longer accepts connections: reopening it", { port });
@@ -140,7 +147,16 @@ function watchSilence(
   return {
     cancel() {
       watch.cancel();
-      giveUp?.cancel();
+      endTest();
     },
   };
+}
+
+/** Lets Deno check its sockets twice, and returns whether the process had little else to do meanwhile. */
+async function isIdle(clock: Clock): Promise<boolean> {
+  const pauses = new TurnPauses(clock);
+  const since = clock.now();
+  await pauses.pause();
+  await pauses.pause();
+  return clock.now() - since < IDLE_PAUSES_MS;
 }
