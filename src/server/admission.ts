@@ -6,6 +6,7 @@ import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import type { LogFields } from "../lib/logger.ts";
 import { isLoopback } from "../lib/loopback.ts";
+import { checkObject } from "../lib/option_rules.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Random } from "../lib/random.ts";
 import type { RejectionKind } from "../cluster/contract.ts";
@@ -122,11 +123,11 @@ export function copyIdentity(original: Identity): IdentityCopy {
 }
 
 function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record<string, Grant> {
-  // Channels with the same `info` share one copy, to save memory.
-  const grants = new Map<string | undefined, Grant>();
+  // Channels with the same `info` share one copy, to save memory. The same object is also encoded only once.
+  const grants = new Map<string | undefined, Grant>(), texts = new Map<unknown, string | undefined>();
   return Object.fromEntries(
     Object.entries(channels).map(([name, options]) => {
-      const info = infoIn(name, options);
+      const info = infoIn(name, options, texts);
       const grant = grants.get(info) ?? { info };
       grants.set(info, grant);
       return [name, grant];
@@ -134,10 +135,17 @@ function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record
   );
 }
 
-/** Like `infoOf()`, but an error names the channel. */
-function infoIn(channel: string, options: MemberOptions): string | undefined {
+/** Like `infoOf()`, but remembers its results in `texts`, and an error names the channel. */
+function infoIn(
+  channel: string,
+  options: MemberOptions,
+  texts: Map<unknown, string | undefined>,
+): string | undefined {
   try {
-    return infoOf(options);
+    checkObject(options);
+    const { info } = options;
+    if (!texts.has(info)) texts.set(info, infoOf({ info }));
+    return texts.get(info);
   } catch (cause) {
     throw new FlotillaError("invalid-option", `channel ${shown(channel)}: ${reasonOf(cause)}`, { cause });
   }

@@ -500,7 +500,10 @@ export class ClientChannels {
     let publications = 1;
     const start = (): Promise<unknown> =>
       this.#rights.check("publish", channel, undefined, () => publications);
-    const result = this.#subscribed.get(channel)?.decision?.promise.then(start) ?? start();
+    // `start()` paces only an answer of `authorize`, and the right may be cached.
+    const pace = (): Promise<void> =>
+      this.#serving.channels.answerJobs.spend(publications * ANSWER_MS, this.#rights);
+    const result = this.#subscribed.get(channel)?.decision?.promise.then(pace).then(start) ?? start();
     checks.set(channel, {
       share() {
         publications++;

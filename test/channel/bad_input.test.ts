@@ -144,6 +144,16 @@ describe("a member's info", () => {
     await sim.stop();
   });
 
+  test("an info that the channels of an identity share is encoded as often as for one channel", () => {
+    function encodings(names: string[]): number {
+      let calls = 0;
+      const info = { toJSON: () => (calls++, "Ann") };
+      copyIdentity({ channels: Object.fromEntries(names.map((name) => [name, { info }])) });
+      return calls;
+    }
+    expect(encodings(["a", "b", "c"])).toBe(encodings(["a"]));
+  });
+
   test("array indexes and omitted properties do not count towards the size of an info", () => {
     expect(infoOf({ info: new Array(511).fill(0) })?.length).toBe(1_023);
     expect(infoOf({ info: { ["x".repeat(2_000)]: undefined } })).toBe("{}");
@@ -642,8 +652,9 @@ describe("a client", () => {
     const answeredAt: number[] = [];
     // Each list takes 100 ms to encode.
     const now = (): number => sim.clock.now() + answeredAt.length * 100;
-    // Each turn takes 1 ms, so that pauses show in the virtual time.
-    const timer: Clock["timer"] = (delayMs, fire) => sim.clock.timer(Math.max(delayMs, 1), fire);
+    // Each empty turn takes a little time, so that pauses show in the virtual time.
+    const turnMs = 1 / 64;
+    const timer: Clock["timer"] = (delayMs, fire) => sim.clock.timer(Math.max(delayMs, turnMs), fire);
     const clock = pausingClock({ ...systemClock, now, timer });
     const serving = { ...node.cluster.serving, clock };
     const channels = new ClientChannels(serving, undefined, "alice", node.connect("alice"), copyIdentity({}));
@@ -651,7 +662,7 @@ describe("a client", () => {
       void channels.answer(request(TOPIC.members, "room")).then(() => answeredAt.push(sim.clock.now()));
     }
     await sim.clock.runUntil(() => answeredAt.length === 10);
-    expect(Math.max(...answeredAt) - Math.min(...answeredAt)).toBeGreaterThan(3 * PAUSE_TURNS);
+    expect(Math.max(...answeredAt) - Math.min(...answeredAt)).toBeGreaterThan(3 * PAUSE_TURNS * turnMs);
     await sim.stop();
   });
 
@@ -885,31 +896,46 @@ describe("a client", () => {
     },
   );
 
-  test("if authorize answers 30 clients at once, a node starts their waiting publications over several turns", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    const database = Promise.withResolvers<boolean>();
-    let answered = 0;
-    for (let id = 0; id < 30; id++) {
-      const channels = clientOf(node, `${id}`, () => database.promise);
-      for (let count = 0; count < 100; count++) {
-        void channels.answer(request(TOPIC.publish, encodePublish("room", "hi"))).then(() => answered++);
+  test.each(["their right", "a subscription"])(
+    "if authorize answers 30 clients at once, a node starts the publications that wait for %s over several turns",
+    async (awaited) => {
+      const sim = new SimCluster(3);
+      const node = await sim.node("a");
+      const database = Promise.withResolvers<boolean>();
+      let answered = 0;
+      for (let id = 0; id < 30; id++) {
+        const isKnown = ({ action }: ChannelAccess): boolean =>
+          awaited === "a subscription" && action === "publish";
+        const channels = clientOf(
+          node,
+          `${id}`,
+          (access) => isKnown(access as ChannelAccess) || database.promise,
+        );
+        if (awaited === "a subscription") {
+          await sim.settle(
+            channels.answer(request(TOPIC.publish, encodePublish("room", "caches the right"))),
+          );
+          void channels.subscribe("room");
+        }
+        for (let count = 0; count < 100; count++) {
+          void channels.answer(request(TOPIC.publish, encodePublish("room", "hi"))).then(() => answered++);
+        }
       }
-    }
-    await sim.clock.advance(1_000);
-    const { channels } = node.cluster.serving;
-    const publish = channels.publish.bind(channels);
-    let started = 0;
-    channels.publish = (...parameters) => {
-      started++;
-      return publish(...parameters);
-    };
-    const inFirstTurn = new Promise<number>((resolve) => node.clock.timer(0, () => resolve(started)));
-    database.resolve(true);
-    expect(await sim.settle(inFirstTurn)).toBeLessThan(1_200);
-    await sim.clock.runUntil(() => answered === 3_000);
-    await sim.stop();
-  });
+      await sim.clock.advance(1_000);
+      const { channels } = node.cluster.serving;
+      const publish = channels.publish.bind(channels);
+      let started = 0;
+      channels.publish = (...parameters) => {
+        started++;
+        return publish(...parameters);
+      };
+      const inFirstTurn = new Promise<number>((resolve) => node.clock.timer(0, () => resolve(started)));
+      database.resolve(true);
+      expect(await sim.settle(inFirstTurn)).toBeLessThan(1_200);
+      await sim.clock.runUntil(() => answered === 3_000);
+      await sim.stop();
+    },
+  );
 
   test("if authorize answers at once, a node keeps up with 3,000 new subscriptions in each turn", async () => {
     const sim = new SimCluster(3);
