@@ -65,6 +65,8 @@ export function gcmOpen(
   additionalData: Bytes,
   sealed: Bytes,
 ): Promise<Bytes | undefined> {
+  // The `node:crypto` of Deno (2.9.5) leaks about 1 KB for each cipher whose tag is too short.
+  if (sealed.byteLength < SEAL_BYTES) return Promise.resolve(undefined);
   return despiteStalls(
     () => crypto.subtle.decrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, sealed),
     (node) => {

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep, systemClock } from "../../src/lib/clock.ts";
-import { DATA_HEADER_BYTES, type PacketPlan } from "../../src/link/packet.ts";
+import { DATA_HEADER_BYTES, type PacketPlan, SEAL_BYTES } from "../../src/link/packet.ts";
 import { SealedProtection } from "../../src/link/protection.ts";
 import { cryptoOperations, pendingCrypto } from "../support/pending_crypto.ts";
 import { until } from "../support/until.ts";
@@ -22,6 +22,12 @@ test("forged key phases do not make the receiver change its key", async () => {
   }
   for (const packet of [first, third, second]) expect(await receiver.open(packet)).toBeDefined();
 });
+
+/** Waits for the keys that are derived in advance. */
+function keysDerived(): Promise<void> {
+  // Checks in a new turn. Between two steps of a derivation, no operation is pending for a few microtasks.
+  return until("the next keys are derived", () => sleep(systemClock, 0).then(() => pendingCrypto() === 0));
+}
 
 /** Makes WebCrypto's AES-GCM and HKDF wait until disposal, as if the thread pool were busy. */
 function stallThreadPool(): AsyncDisposable {
@@ -57,7 +63,7 @@ test("packets are sealed, opened and authenticated while the thread pool is stal
   const packet = await sender.seal(7, 1, PING);
   const items = await receiver.open(packet);
   expect(items).toBeDefined();
-  await until("the next keys are derived", () => pendingCrypto() === 0);
+  await keysDerived();
   {
     await using _pool = stallThreadPool();
     expect(await sender.seal(7, 1, PING)).toEqual(packet);
@@ -78,9 +84,19 @@ test("a key is replaced while the thread pool is stalled", async () => {
   const sender = new SealedProtection(secret, other, 1);
   const receiver = new SealedProtection(other, secret, 1);
   await sender.seal(7, 1, PING);
-  await until("the next keys are derived", () => pendingCrypto() === 0);
+  await keysDerived();
   await using _pool = stallThreadPool();
   const packet = await sender.seal(7, 2, PING);
   expect(packet[1]).toBe(1);
   expect(await receiver.open(packet)).toBeDefined();
+});
+
+test("a packet that is too short for an authentication tag reaches no cipher", async () => {
+  const secret = new Uint8Array(32).fill(1);
+  const protection = new SealedProtection(secret, secret);
+  const packet = await protection.seal(7, 1, PING);
+  await keysDerived();
+  const before = cryptoOperations();
+  expect(await protection.open(packet.slice(0, DATA_HEADER_BYTES + SEAL_BYTES - 1))).toBeUndefined();
+  expect(cryptoOperations()).toBe(before);
 });
