@@ -11,7 +11,7 @@ export const BUSY_MS_MAX = 20;
 export const PAUSE_TURNS = 64;
 /** If the application fills a pause, the paused work may then run this many times as long without a pause. */
 const WORK_PER_PAUSE = 4;
-/** The limit for that time, in ms. */
+/** The longest time that work may run without a pause, in ms. */
 const WORK_MS_MAX = 1_000;
 
 /**

@@ -230,7 +230,7 @@ export class ClientChannels {
       throw error;
     }
     this.#openWeight += weight;
-    // A request needs up to two answers of `authorize`. They must keep up with new requests, or a burst would pile up.
+    // A request needs up to two answers of `authorize`. The budget grows by that much, so that bursts do not pile up.
     answerJobs.extend(2 * ANSWER_MS);
     try {
       return await handle();

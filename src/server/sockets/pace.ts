@@ -172,8 +172,8 @@ export class Pace {
   }
 
   /**
-   * Starts the next time slice after a pause. The pause begins one turn later, because handlers often call
-   * `setImmediate`. Otherwise, those callbacks would fill the pause, and the event loop would never be idle.
+   * Starts the next time slice after a pause. The 0 ms timer continues the slice's chain of timers, so on Deno,
+   * `serverClock` delays it until the sockets have been checked.
    */
   #pause(): void {
     const resume = (): void => {
