@@ -57,7 +57,7 @@ const TURN_LEAVES = 10_000;
 const TURN_JOINS = 10_000;
 /** How long the node may spend on the answers of `authorize` in one turn of the event loop. */
 const TURN_ANSWERS_MS = 10;
-/** How long the node may spend on invalid `info` in one turn. An object with 60,000 properties takes about 14 ms. */
+/** How long the node may spend on refusing `info` in one turn. Refusing 60,000 properties takes about 14 ms. */
 const TURN_INFO_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
@@ -100,7 +100,7 @@ export class Channels {
   readonly rightsBudget: ByteBudget;
   /** Paces the calls of `authorize`. Clients take turns. Only `requestLoad` limits the number of waiting calls. */
   readonly authorizeCalls: PacedCalls;
-  /** Paces the answers and timeouts of `authorize`, and the validation of each `info` that it returns. */
+  /** Paces the answers and timeouts of `authorize`. */
   readonly answerJobs: PacedJobs;
   /** Paces the checks of `info`. They have their own queue, so that invalid `info` does not delay other answers. */
   readonly infoJobs: PacedJobs;

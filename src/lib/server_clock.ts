@@ -27,7 +27,7 @@ export class TurnPauses {
     this.#clock = clock;
   }
 
-  /** False for a while after a long pause. */
+  /** Whether the work should pause again. After a long pause, this stays false for up to `WORK_MS_MAX`. */
   get isDue(): boolean {
     return this.#clock.now() >= this.#dueAt;
   }

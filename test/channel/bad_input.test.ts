@@ -144,7 +144,7 @@ describe("a member's info", () => {
     await sim.stop();
   });
 
-  test("an info that the channels of an identity share is encoded as often as for one channel", () => {
+  test("an info is not encoded again for each channel of an identity that shares it", () => {
     function encodings(names: string[]): number {
       let calls = 0;
       const info = { toJSON: () => (calls++, "Ann") };

@@ -91,7 +91,7 @@ test("a key is replaced while the thread pool is stalled", async () => {
   expect(await receiver.open(packet)).toBeDefined();
 });
 
-test("a packet that is too short for an authentication tag reaches no cipher", async () => {
+test("a packet that is too short for an authentication tag is refused without being decrypted", async () => {
   const secret = new Uint8Array(32).fill(1);
   const protection = new SealedProtection(secret, secret);
   const packet = await protection.seal(7, 1, PING);

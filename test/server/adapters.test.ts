@@ -162,31 +162,29 @@ describe("requests", () => {
     expect(lines).toEqual(Array(10).fill("a request handler failed"));
   });
 
-  test("a listener does not reopen its port just because the event loop was blocked", async () => {
-    const errors: string[] = [];
-    const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
-    const listener = await listen({ port: 0, clock: fasterClock(100), logger, fetch: () => new Response() });
-    for (let turn = 0; turn < 10; turn++) {
-      const end = performance.now() + 15;
-      while (performance.now() < end);
-      await new Promise((resolve) => setTimeout(resolve, 0));
-    }
-    await listener.close();
-    expect(errors).toEqual([]);
-  });
-
-  test("a listener does not reopen its port just because the event loop is never idle", async () => {
-    const errors: string[] = [];
-    const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
-    const listener = await listen({ port: 0, clock: fasterClock(100), logger, fetch: () => new Response() });
-    for (let turn = 0; turn < 300; turn++) {
-      const end = performance.now() + 2;
-      while (performance.now() < end);
-      await new Promise((resolve) => setImmediate(resolve));
-    }
-    await listener.close();
-    expect(errors).toEqual([]);
-  });
+  test.each([
+    ["was blocked", 10, 15, (next: () => void): unknown => setTimeout(next, 0)],
+    ["is never idle", 300, 2, (next: () => void): unknown => setImmediate(next)],
+  ])(
+    "a listener does not reopen its port just because the event loop %s",
+    async (_, turns, turnMs, schedule) => {
+      const errors: string[] = [];
+      const logger = { ...silentLogger, error: (message: string) => void errors.push(message) };
+      const listener = await listen({
+        port: 0,
+        clock: fasterClock(100),
+        logger,
+        fetch: () => new Response(),
+      });
+      for (let turn = 0; turn < turns; turn++) {
+        const end = performance.now() + turnMs;
+        while (performance.now() < end);
+        await new Promise<void>((resolve) => schedule(resolve));
+      }
+      await listener.close();
+      expect(errors).toEqual([]);
+    },
+  );
 
   test("listen() rejects a port that is in use, and the error names the address", async () => {
     await expect(listen({ port: fixture.listener.port, fetch: () => new Response() })).rejects.toMatchObject({

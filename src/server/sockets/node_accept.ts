@@ -29,7 +29,7 @@ const ACCEPT_MS_MAX = 1_000;
  * to accept.
  */
 const ACCEPT_TURNS_MIN = 10;
-/** The process counts as idle if two pauses of `TurnPauses` take less than this many ms. */
+/** The process counts as idle if the empty turns of `isIdle()` take less than this many ms in total. */
 const IDLE_PAUSES_MS = 100;
 
 export interface Accepting {
