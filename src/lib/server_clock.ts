@@ -9,6 +9,8 @@ export const NEEDS_IDLE_TIME: boolean = "Deno" in globalThis;
 export const BUSY_MS_MAX = 20;
 /** The length of a pause, in turns of the event loop. Empty turns take about 1 ms in total. */
 export const PAUSE_TURNS = 64;
+/** This many turns of a pause may be long because they read sockets, or finish the paused work, such as TLS writes. */
+const OWN_TURNS = 4;
 /** If the application fills a pause, the paused work may then run this many times as long without a pause. */
 const WORK_PER_PAUSE = 4;
 /** The longest time that work may run without a pause, in ms. */
@@ -16,7 +18,7 @@ const WORK_MS_MAX = 1_000;
 
 /**
  * Pauses for as many turns as Deno needs to check its sockets. A pause of a fixed time would not do, because other
- * work can fill it. If the application keeps every turn busy, pauses become long. They then also become rare, so that
+ * work can fill it. If the application keeps the turns busy, pauses become long. They then also become rare, so that
  * the paused work does not starve.
  */
 export class TurnPauses {
@@ -40,9 +42,8 @@ export class TurnPauses {
       await sleep(clock, 0);
       turnsMs.push(clock.now() - since);
     }
-    // The median ignores the few turns that finish the paused work, such as its writes to TLS sockets.
-    const medianMs = turnsMs.sort((a, b) => a - b)[PAUSE_TURNS / 2] as number;
-    this.#dueAt = clock.now() + Math.min(medianMs * PAUSE_TURNS * WORK_PER_PAUSE, WORK_MS_MAX);
+    const applicationMs = turnsMs.sort((a, b) => b - a).slice(OWN_TURNS).reduce((sum, ms) => sum + ms);
+    this.#dueAt = clock.now() + Math.min(applicationMs * WORK_PER_PAUSE, WORK_MS_MAX);
   }
 }
 

@@ -175,6 +175,14 @@ describe("on Deno, the clock of a node", () => {
     },
   );
 
+  test("pauses less often if other code fills only every fourth turn of a pause", async () => {
+    const manual = new ManualClock();
+    const pauses = new TurnPauses(manual);
+    void pauses.pause();
+    for (let turn = 0; turn < PAUSE_TURNS; turn++) await manual.turns(1, turn % 4 === 0 ? 20 : 0);
+    expect(pauses.isDue).toBe(false);
+  });
+
   test("neither shortens nor skips a pause because its first turns are long", async () => {
     const manual = new ManualClock();
     let hasEnded = false;
