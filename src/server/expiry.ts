@@ -5,6 +5,7 @@ import { reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
 import type { Serving } from "./serving.ts";
+import { DECISION_MS_MAX } from "./with_deadline.ts";
 
 /**
  * The server asks a client to renew its credentials this many ms before they expire. For short-lived
@@ -166,8 +167,12 @@ export class Expiry implements SocketEvents {
     // client could keep its connection open by renewing with anonymous credentials.
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
+    const { expiresAt = Infinity } = admission.identity;
+    // Unchanged credentials could expire while `authorize` rechecks them. Its refusals would end the subscriptions
+    // for good, although the client is about to reconnect with fresh credentials.
+    if (expiresAt === this.#expiresAt && expiresAt - this.#serving.clock.wallTime() < DECISION_MS_MAX) return;
     this.#lastAccepted = number;
-    this.#expiresAt = admission.identity.expiresAt ?? Infinity;
+    this.#expiresAt = expiresAt;
     this.#authorization.renewed(admission.identity, removed);
     this.#timer?.cancel();
     if (this.#expiresAt !== Infinity) this.#wait();

@@ -135,7 +135,7 @@ describe("remove()", () => {
   test("a renewal that began before remove() grants all its channels except the removed ones", async () => {
     await using it = await world();
     const { sim, a } = it;
-    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 100_000 };
     const renewed = { ...eve, channels: { old: {}, new: {}, other: {} } };
     const slow = Promise.withResolvers<Identity>();
     const { events } = (await handshake(a, { ...eve, channels: { old: {} } }, slow.promise, renewed))();
@@ -154,7 +154,7 @@ describe("remove()", () => {
       const lists = Object.keys(renewed.channels).map((name) => a.cluster.channel(name).members());
       return (await sim.settle(Promise.all(lists))).map(({ length }) => length);
     };
-    await sim.clock.advance(800);
+    await sim.clock.advance(80_000);
     events.message(encodeRenewal({}));
     for (const name of ["old", "new"]) await sim.settle(a.cluster.channel(name).remove("eve"));
     slow.resolve(renewed);
@@ -166,11 +166,11 @@ describe("remove()", () => {
   test("a renewal can grant a channel that an overlapping earlier renewal has withdrawn", async () => {
     await using it = await world();
     const { sim, a } = it;
-    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 100_000 };
     const member = { ...eve, channels: { news: {} } };
     const slow = Promise.withResolvers<Identity>();
     const { events } = (await handshake(a, member, eve, slow.promise))();
-    await sim.clock.advance(800);
+    await sim.clock.advance(80_000);
     events.message(encodeRenewal({}));
     events.message(encodeRenewal({}));
     await sim.clock.advance(10);
@@ -413,3 +413,23 @@ test("a client can subscribe even if the `channels` getter of its identity has b
   await sim.clock.advance(100);
   expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
 });
+
+test.each([
+  ["ends its subscription", 30_000, 0, 0],
+  ["ends its subscription", 5_000, 1, 0],
+  ["ends its subscription", 5_000, -1, 0],
+  ["is ignored", 5_000, 0, 1],
+])(
+  "a client's renewal without rights %s if %d ms are left and it moves the expiry by %d ms",
+  async (_, leftMs, movedMs, members) => {
+    await using it = await world();
+    const { sim, a } = it;
+    const expiresAt = a.clock.wallTime() + 100_000;
+    const identities = [{ expiresAt, channels: { room: {} } }, { expiresAt: expiresAt + movedMs }];
+    const { events } = (await handshake(a, ...identities))();
+    await sim.clock.advance(100_000 - leftMs);
+    events.message(encodeRenewal({}));
+    await sim.clock.advance(100);
+    expect(await sim.settle(a.cluster.channel("room").members())).toHaveLength(members);
+  },
+);
