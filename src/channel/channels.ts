@@ -57,7 +57,7 @@ const TURN_LEAVES = 10_000;
 const TURN_JOINS = 10_000;
 /** How long the node may spend on the answers of `authorize` in one turn of the event loop. */
 const TURN_ANSWERS_MS = 10;
-/** How long the node may spend on refusing `info` in one turn. Refusing 60,000 properties takes about 14 ms. */
+/** How long the node may spend on checking `info` in one turn. Refusing 60,000 properties takes about 14 ms. */
 const TURN_INFO_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;

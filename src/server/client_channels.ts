@@ -218,7 +218,7 @@ export class ClientChannels {
    * out, so that clients try again later. `backpressure` would mean that the client is in too many channels.
    */
   async #counted<Reply>(length: number, handle: () => Promise<Reply>, onRefused?: OnRefused): Promise<Reply> {
-    const { requestLoad, answerJobs } = this.#serving.channels;
+    const { requestLoad, answerJobs, infoJobs } = this.#serving.channels;
     const weight = weightOf(length);
     if (!requestLoad.take(weight, this.#openWeight)) {
       this.#serving.countRejection("too-many");
@@ -230,8 +230,10 @@ export class ClientChannels {
       throw error;
     }
     this.#openWeight += weight;
-    // A request needs up to two answers of `authorize`. The budget grows by that much, so that bursts do not pile up.
+    // A request needs up to two answers of `authorize` and one check of an `info`. The budgets grow by that much, so
+    // that bursts do not pile up.
     answerJobs.extend(2 * ANSWER_MS);
+    infoJobs.extend(ANSWER_MS);
     try {
       return await handle();
     } finally {

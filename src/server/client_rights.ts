@@ -18,7 +18,7 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 
-/** The cost of one `authorize` answer in the per-turn budget of `answerJobs`, in ms. */
+/** The cost of one `authorize` answer in the per-turn budgets of `answerJobs` and `infoJobs`, in ms. */
 export const ANSWER_MS = 0.01;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
 const SKIPPED = Symbol();
@@ -302,7 +302,7 @@ export class ClientRights {
     const result = await channels.infoJobs.call<Grant | { error: unknown }>(() => {
       const startedAt = clock.now();
       try {
-        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: 0 };
+        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: ANSWER_MS };
       } catch (error) {
         return { result: { error }, cost: clock.now() - startedAt };
       }

@@ -154,6 +154,23 @@ describe("a member's info", () => {
     expect(encodings(["a", "b", "c"])).toBe(encodings(["a"]));
   });
 
+  test("subscriptions that have waited behind invalid infos are granted over several turns", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    const { serving } = node.cluster;
+    // Uses up the budget of 20 turns, as checks of oversized infos would.
+    for (let turn = 0; turn < 20; turn++) void serving.channels.infoJobs.spend(14);
+    let inTurn = 0, inTurnMax = 0;
+    await sim.settle(Promise.all(Array.from({ length: 3_000 }, async (_, index) => {
+      const rights = new ClientRights(serving, () => ({ info: "Ann" }), `${index}`, copyIdentity({}));
+      await rights.check("subscribe", "room");
+      if (inTurn === 0) node.clock.timer(0, () => inTurn = 0);
+      inTurnMax = Math.max(inTurnMax, ++inTurn);
+    })));
+    expect(inTurnMax).toBeLessThan(1_500);
+    await sim.stop();
+  });
+
   test("array indexes and omitted properties do not count towards the size of an info", () => {
     expect(infoOf({ info: new Array(511).fill(0) })?.length).toBe(1_023);
     expect(infoOf({ info: { ["x".repeat(2_000)]: undefined } })).toBe("{}");
