@@ -62,6 +62,11 @@ const UNANSWERED_MAX = 10_000;
  */
 const TURN_COPIES = 40_000;
 /**
+ * On Deno, publications pause after a turn with this many copies. Otherwise, a timer that publishes in a large channel
+ * could make every turn long, and the node would not read its sockets for seconds.
+ */
+const PAUSE_COPIES = 256;
+/**
  * Once this many bytes were published to local clients in one turn, `publish()` pauses before it resolves.
  * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
  */
@@ -159,6 +164,8 @@ export class Publisher implements LinkService {
   #turnCopies = 0;
   /** The total length of the publications since the current turn's first copy. Each counts only once. */
   #turnBytes = 0;
+  /** The pause in progress, during which publications wait: see `PAUSE_COPIES`. */
+  #turnPause: Promise<void> | undefined;
   #stopped = false;
 
   /** Registers the publisher with the links. Must run before the links start. */
@@ -387,11 +394,8 @@ export class Publisher implements LinkService {
   }
 
   #resumeLater(): void {
-    const { clock } = this.#context;
-    const wait = (): void => void clock.timer(PAUSE_MS, () => this.#resume());
-    if (NEEDS_IDLE_TIME && this.#turnCopies > 0 && this.#turnPauses.isDue) {
-      void this.#turnPauses.pause().then(wait);
-    } else wait();
+    if (this.#turnPause !== undefined) void this.#turnPause.then(() => this.#resume());
+    else this.#context.clock.timer(PAUSE_MS, () => this.#resume());
   }
 
   /** Passes on the queued messages in one loop, so that each socket can send them in one write. */
@@ -407,7 +411,7 @@ export class Publisher implements LinkService {
 
   /**
    * Returns a function that queues a message in the recipients' outboxes. If the memory budget for clients is used
-   * up, or if this turn has reached `TURN_COPIES`, the message waits until `deadline` at most.
+   * up, if this turn has reached `TURN_COPIES`, or during a pause, the message waits until `deadline` at most.
    *
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.
@@ -422,7 +426,7 @@ export class Publisher implements LinkService {
     let remaining: Recipient[] | undefined;
     return () => {
       const isLate = clock.now() >= deadline;
-      if (this.#turnCopies >= TURN_COPIES) {
+      if (this.#turnCopies >= TURN_COPIES || this.#turnPause !== undefined) {
         return isLate ? { connections: tally.accepted, unknown: 1 } : undefined;
       }
       let waiting: Recipient[] | undefined;
@@ -449,7 +453,12 @@ export class Publisher implements LinkService {
   }
 
   #resetAfterTurn(): void {
-    this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
+    this.#context.clock.timer(0, () => {
+      if (NEEDS_IDLE_TIME && this.#turnCopies >= PAUSE_COPIES && this.#turnPauses.isDue) {
+        this.#turnPause = this.#turnPauses.pause().then(() => this.#turnPause = undefined);
+      }
+      this.#turnCopies = this.#turnBytes = 0;
+    });
   }
 }
 

@@ -78,22 +78,41 @@ describe("a node reads its sockets", () => {
     expect(reads).toBeGreaterThan(2);
   });
 
-  test("during a burst of publications", async () => {
+  /** Starts a node with 400 clients in the channel `room`. Calls `onSend` for each copy of a message. */
+  async function newRoom(onSend: () => void): Promise<ServableCluster> {
     const cluster = newNode();
     await cluster.start();
-    let onSend = (): void => {};
     for (let id = 0; id < 400; id++) {
       const sink = Object.assign(new FakeSink(systemClock), { send: () => (onSend(), true) });
       cluster.registerConnection(`${id}`, {}, sink);
       await cluster.channel("room").add(`${id}`);
     }
-    const reads = await readsDuring((step) => {
-      let copies = 0;
-      onSend = () => void (copies++ % 40_000 === 0 && step());
-      return Promise.all(Array.from({ length: 800 }, () => cluster.channel("room").publish("x")));
+    return cluster;
+  }
+
+  test("during a burst of publications", async () => {
+    let copies = 0;
+    const reads = await readsDuring(async (step) => {
+      const cluster = await newRoom(() => void (copies++ % 40_000 === 0 && step()));
+      await Promise.all(Array.from({ length: 800 }, () => cluster.channel("room").publish("x")));
+      await cluster.shutdown({ force: true });
     });
-    await cluster.shutdown({ force: true });
     expect(reads).toBeGreaterThan(4);
+  });
+
+  test("while a timer publishes faster than the node can send", async () => {
+    let copies = 0;
+    const reads = await readsDuring(async (step) => {
+      const cluster = await newRoom(() => void (copies++ % 400 === 0 && step()));
+      const published = [];
+      while (published.length < 20) {
+        published.push(cluster.channel("room").publish("x"));
+        await sleep(systemClock, 1);
+      }
+      await Promise.all(published);
+      await cluster.shutdown({ force: true });
+    });
+    expect(reads).toBeGreaterThan(2);
   });
 });
 
