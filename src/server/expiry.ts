@@ -5,7 +5,6 @@ import { reasonOf } from "../lib/errors.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
 import type { Serving } from "./serving.ts";
-import { DECISION_MS_MAX } from "./with_deadline.ts";
 
 /**
  * The server asks a client to renew its credentials this many ms before they expire. For short-lived
@@ -13,15 +12,20 @@ import { DECISION_MS_MAX } from "./with_deadline.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The server asks for new credentials more and more often as the expiry approaches. It stops asking once the
- * interval would be shorter than this many ms.
+ * The server asks again whenever half of the remaining time has passed, but not in the last this many ms. Unchanged
+ * credentials could otherwise expire while `authorize` rechecks them. Its refusals would end the subscriptions for
+ * good, although the client is about to reconnect with fresh credentials.
  */
+const QUIET_MS = 5_000;
+/** For short-lived credentials, this share of their lifetime replaces `QUIET_MS`. */
+const QUIET_SHARE = 0.1;
+/** The shortest interval between two requests for new credentials, in ms. */
 const RENEW_MS_MIN = 20;
 /** The longest time between two checks of the system clock, in ms. Timers do not notice when that clock jumps. */
 const CLOCK_CHECK_MS = 60_000;
 /**
  * The maximum number of renewals that a client can save up. The client may renew its credentials once per
- * request from the server, which sends about 12 requests before the credentials expire.
+ * request from the server, which sends up to 4 requests before the credentials expire.
  *
  * Each renewal restarts the `authorize` checks, so a client with unlimited renewals could keep postponing a
  * refusal.
@@ -63,6 +67,8 @@ export class Expiry implements SocketEvents {
   readonly #authorization: Authorization;
   readonly #serving: Pick<Serving, "clock" | "countRejection">;
   #expiresAt: number;
+  /** The longest time for which credentials of this client were valid, in ms. */
+  #lifetimeMs = 0;
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
@@ -120,7 +126,10 @@ export class Expiry implements SocketEvents {
     const now = this.#serving.clock.wallTime();
     const leftMs = this.#expiresAt - now;
     const untilRenewalMs = Math.max(leftMs - RENEW_BEFORE_MS, leftMs / 2);
-    const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
+    this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
+    const quietMs = Math.min(QUIET_MS, QUIET_SHARE * this.#lifetimeMs);
+    const mayRenew = this.#authorization.identify !== undefined &&
+      untilRenewalMs >= Math.max(quietMs, RENEW_MS_MIN);
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
       if (this.#serving.clock.wallTime() >= this.#expiresAt) {
         this.#serving.countRejection("unauthorized");
@@ -167,12 +176,8 @@ export class Expiry implements SocketEvents {
     // client could keep its connection open by renewing with anonymous credentials.
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
-    const { expiresAt = Infinity } = admission.identity;
-    // Unchanged credentials could expire while `authorize` rechecks them. Its refusals would end the subscriptions
-    // for good, although the client is about to reconnect with fresh credentials.
-    if (expiresAt === this.#expiresAt && expiresAt - this.#serving.clock.wallTime() < DECISION_MS_MAX) return;
     this.#lastAccepted = number;
-    this.#expiresAt = expiresAt;
+    this.#expiresAt = admission.identity.expiresAt ?? Infinity;
     this.#authorization.renewed(admission.identity, removed);
     this.#timer?.cancel();
     if (this.#expiresAt !== Infinity) this.#wait();

@@ -10,9 +10,12 @@ import {
   TOPIC,
 } from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
+import { copyIdentity } from "../../src/server/admission.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
+import { Expiry } from "../../src/server/expiry.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { openClient } from "../support/open_client.ts";
+import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
 interface World extends AsyncDisposable {
@@ -414,22 +417,29 @@ test("a client can subscribe even if the `channels` getter of its identity has b
   expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
 });
 
-test.each([
-  ["ends its subscription", 30_000, 0, 0],
-  ["ends its subscription", 5_000, 1, 0],
-  ["ends its subscription", 5_000, -1, 0],
-  ["is ignored", 5_000, 0, 1],
-])(
-  "a client's renewal without rights %s if %d ms are left and it moves the expiry by %d ms",
-  async (_, leftMs, movedMs, members) => {
-    await using it = await world();
-    const { sim, a } = it;
-    const expiresAt = a.clock.wallTime() + 100_000;
-    const identities = [{ expiresAt, channels: { room: {} } }, { expiresAt: expiresAt + movedMs }];
-    const { events } = (await handshake(a, ...identities))();
-    await sim.clock.advance(100_000 - leftMs);
-    events.message(encodeRenewal({}));
-    await sim.clock.advance(100);
-    expect(await sim.settle(a.cluster.channel("room").members())).toHaveLength(members);
+test.each([[3_600_000, 4, 7_500], [8_000, 3, 1_000]])(
+  "for credentials that last %d ms, a node asks for new ones %d times, and not in the last %d ms",
+  async (lifetimeMs, requests, lastMs) => {
+    const clock = new SimClock();
+    const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
+    let expiresAt = clock.wallTime() + lifetimeMs;
+    const expiry = new Expiry({ message: () => {}, close: () => {} }, sink, {
+      identity: copyIdentity({ expiresAt }),
+      url: "ws://node.test/ws",
+      headers: new Headers(),
+      // An `expiresAt` that is computed from a session's remaining time differs a little each time.
+      identify: async () => {
+        const identity = copyIdentity({ expiresAt: ++expiresAt });
+        return { admitted: true, connectionId: "1", ownId: false, identity };
+      },
+      renewed: () => {},
+    }, { clock, countRejection: () => {} });
+    for (let request = 1; request <= requests; request++) {
+      await clock.runUntil(() => sink.received.length === request, lifetimeMs);
+      expiry.message(encodeRenewal({}));
+    }
+    expect(expiresAt - clock.wallTime()).toBeGreaterThanOrEqual(lastMs);
+    await clock.advance(lifetimeMs);
+    expect([sink.received.length, sink.closedWith?.code]).toEqual([requests, 4_001]);
   },
 );
