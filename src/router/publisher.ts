@@ -66,6 +66,8 @@ const TURN_COPIES = 40_000;
  * could make every turn long, and the node would not read its sockets for seconds.
  */
 const PAUSE_COPIES = 256;
+/** Like `PAUSE_COPIES`, for the total size of the copies. */
+const PAUSE_BYTES = 1_048_576;
 /**
  * Once this many bytes were published to local clients in one turn, `publish()` pauses before it resolves.
  * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
@@ -388,7 +390,13 @@ export class Publisher implements LinkService {
     const result = isFirst ? attempt() : undefined;
     if (result !== undefined) return result;
     const bytes = isFirst ? 0 : copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
-    if (!this.#waiting.take(bytes)) return UNCONFIRMED;
+    if (!this.#waiting.take(bytes)) {
+      if (this.#turnPause === undefined) return UNCONFIRMED;
+      // A pause must not cost messages, so a full queue ends it.
+      this.#turnPause = undefined;
+      this.#resume();
+      return this.#send(copies, deadline);
+    }
     if (isFirst) this.#resumeLater();
     return new Promise((resolve) => this.#queue.pushBack({ attempt, bytes, resolve }));
   }
@@ -454,7 +462,9 @@ export class Publisher implements LinkService {
 
   #resetAfterTurn(): void {
     this.#context.clock.timer(0, () => {
-      if (NEEDS_IDLE_TIME && this.#turnCopies >= PAUSE_COPIES && this.#turnPauses.isDue) {
+      // The product is exact for one publication, and too high for several.
+      const wasLong = this.#turnCopies >= PAUSE_COPIES || this.#turnCopies * this.#turnBytes >= PAUSE_BYTES;
+      if (NEEDS_IDLE_TIME && wasLong && this.#turnPauses.isDue) {
         this.#turnPause = this.#turnPauses.pause().then(() => this.#turnPause = undefined);
       }
       this.#turnCopies = this.#turnBytes = 0;

@@ -78,11 +78,11 @@ describe("a node reads its sockets", () => {
     expect(reads).toBeGreaterThan(2);
   });
 
-  /** Starts a node with 400 clients in the channel `room`. Calls `onSend` for each copy of a message. */
-  async function newRoom(onSend: () => void): Promise<ServableCluster> {
+  /** Starts a node with clients in the channel `room`. Calls `onSend` for each copy of a message. */
+  async function newRoom(clients: number, onSend: () => void): Promise<ServableCluster> {
     const cluster = newNode();
     await cluster.start();
-    for (let id = 0; id < 400; id++) {
+    for (let id = 0; id < clients; id++) {
       const sink = Object.assign(new FakeSink(systemClock), { send: () => (onSend(), true) });
       cluster.registerConnection(`${id}`, {}, sink);
       await cluster.channel("room").add(`${id}`);
@@ -93,26 +93,39 @@ describe("a node reads its sockets", () => {
   test("during a burst of publications", async () => {
     let copies = 0;
     const reads = await readsDuring(async (step) => {
-      const cluster = await newRoom(() => void (copies++ % 40_000 === 0 && step()));
+      const cluster = await newRoom(400, () => void (copies++ % 40_000 === 0 && step()));
       await Promise.all(Array.from({ length: 800 }, () => cluster.channel("room").publish("x")));
       await cluster.shutdown({ force: true });
     });
     expect(reads).toBeGreaterThan(4);
   });
 
-  test("while a timer publishes faster than the node can send", async () => {
-    let copies = 0;
-    const reads = await readsDuring(async (step) => {
-      const cluster = await newRoom(() => void (copies++ % 400 === 0 && step()));
-      const published = [];
-      while (published.length < 20) {
-        published.push(cluster.channel("room").publish("x"));
-        await sleep(systemClock, 1);
-      }
-      await Promise.all(published);
-      await cluster.shutdown({ force: true });
-    });
-    expect(reads).toBeGreaterThan(2);
+  test.each([[400, 1], [40, 30_000]])(
+    "while a timer publishes too fast to %d clients, %d bytes each",
+    async (clients, bytes) => {
+      let copies = 0;
+      const reads = await readsDuring(async (step) => {
+        const cluster = await newRoom(clients, () => void (copies++ % clients === 0 && step()));
+        const published = [];
+        while (published.length < 20) {
+          published.push(cluster.channel("room").publish("x".repeat(bytes)));
+          await sleep(systemClock, 1);
+        }
+        await Promise.all(published);
+        await cluster.shutdown({ force: true });
+      });
+      expect(reads).toBeGreaterThan(2);
+    },
+  );
+
+  test("without dropping a batch of publications that is larger than its queue", async () => {
+    const cluster = await newRoom(400, () => {});
+    await cluster.channel("one").add("0");
+    await cluster.channel("room").publish("x");
+    await sleep(systemClock, 0);
+    const batch = Array.from({ length: 300 }, () => cluster.channel("one").publish("x".repeat(50_000)));
+    expect((await Promise.all(batch)).filter(({ unknown }) => unknown > 0)).toEqual([]);
+    await cluster.shutdown({ force: true });
   });
 });
 
