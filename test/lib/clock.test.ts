@@ -211,8 +211,18 @@ describe("on Deno, the clock of a node", () => {
     const manual = new ManualClock();
     const pauses = new TurnPauses(manual);
     void pauses.pause();
-    for (let turn = 0; turn < PAUSE_TURNS; turn++) await manual.turns(1, turn % 4 === 0 ? 20 : 0);
+    for (let turn = 0; turn <= PAUSE_TURNS; turn++) await manual.turns(1, turn % 4 === 0 ? 20 : 0);
     expect(pauses.isDue).toBe(false);
+  });
+
+  test("does not double a pause that begins at the end of a long turn", async () => {
+    const manual = new ManualClock();
+    const clock = pausingClock(manual);
+    let hasEnded = false;
+    clock.timer(0, () => void new TurnPauses(clock).pause().then(() => hasEnded = true));
+    manual.work(100);
+    await manual.turns(PAUSE_TURNS + 1);
+    expect(hasEnded).toBe(true);
   });
 
   test("neither shortens nor skips a pause because its first turns are long", async () => {
@@ -220,6 +230,7 @@ describe("on Deno, the clock of a node", () => {
     let hasEnded = false;
     const pauses = new TurnPauses(manual);
     void pauses.pause().then(() => hasEnded = true);
+    await Promise.resolve();
     await manual.turns(2, 1_000);
     await manual.turns(PAUSE_TURNS - 3);
     expect(hasEnded).toBe(false);
