@@ -37,8 +37,6 @@ export class TurnPauses {
   async pause(): Promise<void> {
     const clock = this.#clock;
     const turnsMs: number[] = [];
-    // Leaves the caller's chain of timers. Otherwise, `pausingClock` would add a pause of its own.
-    await Promise.resolve();
     while (turnsMs.length < PAUSE_TURNS) {
       const since = clock.now();
       await sleep(clock, 0);

@@ -62,13 +62,6 @@ const UNANSWERED_MAX = 10_000;
  */
 const TURN_COPIES = 40_000;
 /**
- * On Deno, publications pause after a turn with this many copies. Otherwise, a timer that publishes in a large channel
- * could make every turn long, and the node would not read its sockets for seconds.
- */
-const PAUSE_COPIES = 256;
-/** Like `PAUSE_COPIES`, for the total size of the copies. */
-const PAUSE_BYTES = 1_048_576;
-/**
  * Once this many bytes were published to local clients in one turn, `publish()` pauses before it resolves.
  * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
  */
@@ -166,8 +159,6 @@ export class Publisher implements LinkService {
   #turnCopies = 0;
   /** The total length of the publications since the current turn's first copy. Each counts only once. */
   #turnBytes = 0;
-  /** The pause in progress, during which publications wait: see `PAUSE_COPIES`. */
-  #turnPause: Promise<void> | undefined;
   #stopped = false;
 
   /** Registers the publisher with the links. Must run before the links start. */
@@ -390,20 +381,17 @@ export class Publisher implements LinkService {
     const result = isFirst ? attempt() : undefined;
     if (result !== undefined) return result;
     const bytes = isFirst ? 0 : copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
-    if (!this.#waiting.take(bytes)) {
-      if (this.#turnPause === undefined) return UNCONFIRMED;
-      // A pause must not cost messages, so a full queue ends it.
-      this.#turnPause = undefined;
-      this.#resume();
-      return this.#send(copies, deadline);
-    }
+    if (!this.#waiting.take(bytes)) return UNCONFIRMED;
     if (isFirst) this.#resumeLater();
     return new Promise((resolve) => this.#queue.pushBack({ attempt, bytes, resolve }));
   }
 
   #resumeLater(): void {
-    if (this.#turnPause !== undefined) void this.#turnPause.then(() => this.#resume());
-    else this.#context.clock.timer(PAUSE_MS, () => this.#resume());
+    const { clock } = this.#context;
+    const wait = (): void => void clock.timer(PAUSE_MS, () => this.#resume());
+    if (NEEDS_IDLE_TIME && this.#turnCopies > 0 && this.#turnPauses.isDue) {
+      void this.#turnPauses.pause().then(wait);
+    } else wait();
   }
 
   /** Passes on the queued messages in one loop, so that each socket can send them in one write. */
@@ -419,7 +407,7 @@ export class Publisher implements LinkService {
 
   /**
    * Returns a function that queues a message in the recipients' outboxes. If the memory budget for clients is used
-   * up, if this turn has reached `TURN_COPIES`, or during a pause, the message waits until `deadline` at most.
+   * up, or if this turn has reached `TURN_COPIES`, the message waits until `deadline` at most.
    *
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.
@@ -434,7 +422,7 @@ export class Publisher implements LinkService {
     let remaining: Recipient[] | undefined;
     return () => {
       const isLate = clock.now() >= deadline;
-      if (this.#turnCopies >= TURN_COPIES || this.#turnPause !== undefined) {
+      if (this.#turnCopies >= TURN_COPIES) {
         return isLate ? { connections: tally.accepted, unknown: 1 } : undefined;
       }
       let waiting: Recipient[] | undefined;
@@ -461,14 +449,7 @@ export class Publisher implements LinkService {
   }
 
   #resetAfterTurn(): void {
-    this.#context.clock.timer(0, () => {
-      // The product is exact for one publication, and too high for several.
-      const wasLong = this.#turnCopies >= PAUSE_COPIES || this.#turnCopies * this.#turnBytes >= PAUSE_BYTES;
-      if (NEEDS_IDLE_TIME && wasLong && this.#turnPauses.isDue) {
-        this.#turnPause = this.#turnPauses.pause().then(() => this.#turnPause = undefined);
-      }
-      this.#turnCopies = this.#turnBytes = 0;
-    });
+    this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
   }
 }
 

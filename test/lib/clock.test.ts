@@ -78,54 +78,22 @@ describe("a node reads its sockets", () => {
     expect(reads).toBeGreaterThan(2);
   });
 
-  /** Starts a node with clients in the channel `room`. Calls `onSend` for each copy of a message. */
-  async function newRoom(clients: number, onSend: () => void): Promise<ServableCluster> {
+  test("during a burst of publications", async () => {
     const cluster = newNode();
     await cluster.start();
-    for (let id = 0; id < clients; id++) {
+    let onSend = (): void => {};
+    for (let id = 0; id < 400; id++) {
       const sink = Object.assign(new FakeSink(systemClock), { send: () => (onSend(), true) });
       cluster.registerConnection(`${id}`, {}, sink);
       await cluster.channel("room").add(`${id}`);
     }
-    return cluster;
-  }
-
-  test("during a burst of publications", async () => {
-    let copies = 0;
-    const reads = await readsDuring(async (step) => {
-      const cluster = await newRoom(400, () => void (copies++ % 40_000 === 0 && step()));
-      await Promise.all(Array.from({ length: 800 }, () => cluster.channel("room").publish("x")));
-      await cluster.shutdown({ force: true });
-    });
-    expect(reads).toBeGreaterThan(4);
-  });
-
-  test.each([[400, 1], [40, 30_000]])(
-    "while a timer publishes too fast to %d clients, %d bytes each",
-    async (clients, bytes) => {
+    const reads = await readsDuring((step) => {
       let copies = 0;
-      const reads = await readsDuring(async (step) => {
-        const cluster = await newRoom(clients, () => void (copies++ % clients === 0 && step()));
-        const published = [];
-        while (published.length < 20) {
-          published.push(cluster.channel("room").publish("x".repeat(bytes)));
-          await sleep(systemClock, 1);
-        }
-        await Promise.all(published);
-        await cluster.shutdown({ force: true });
-      });
-      expect(reads).toBeGreaterThan(2);
-    },
-  );
-
-  test("without dropping a batch of publications that is larger than its queue", async () => {
-    const cluster = await newRoom(400, () => {});
-    await cluster.channel("one").add("0");
-    await cluster.channel("room").publish("x");
-    await sleep(systemClock, 0);
-    const batch = Array.from({ length: 300 }, () => cluster.channel("one").publish("x".repeat(50_000)));
-    expect((await Promise.all(batch)).filter(({ unknown }) => unknown > 0)).toEqual([]);
+      onSend = () => void (copies++ % 40_000 === 0 && step());
+      return Promise.all(Array.from({ length: 800 }, () => cluster.channel("room").publish("x")));
+    });
     await cluster.shutdown({ force: true });
+    expect(reads).toBeGreaterThan(4);
   });
 });
 
@@ -211,18 +179,8 @@ describe("on Deno, the clock of a node", () => {
     const manual = new ManualClock();
     const pauses = new TurnPauses(manual);
     void pauses.pause();
-    for (let turn = 0; turn <= PAUSE_TURNS; turn++) await manual.turns(1, turn % 4 === 0 ? 20 : 0);
+    for (let turn = 0; turn < PAUSE_TURNS; turn++) await manual.turns(1, turn % 4 === 0 ? 20 : 0);
     expect(pauses.isDue).toBe(false);
-  });
-
-  test("does not double a pause that begins at the end of a long turn", async () => {
-    const manual = new ManualClock();
-    const clock = pausingClock(manual);
-    let hasEnded = false;
-    clock.timer(0, () => void new TurnPauses(clock).pause().then(() => hasEnded = true));
-    manual.work(100);
-    await manual.turns(PAUSE_TURNS + 1);
-    expect(hasEnded).toBe(true);
   });
 
   test("neither shortens nor skips a pause because its first turns are long", async () => {
@@ -230,7 +188,6 @@ describe("on Deno, the clock of a node", () => {
     let hasEnded = false;
     const pauses = new TurnPauses(manual);
     void pauses.pause().then(() => hasEnded = true);
-    await Promise.resolve();
     await manual.turns(2, 1_000);
     await manual.turns(PAUSE_TURNS - 3);
     expect(hasEnded).toBe(false);
