@@ -12,9 +12,9 @@ import type { Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The server asks again whenever half of the remaining time has passed, but not in the last this many ms. Unchanged
- * credentials could otherwise expire while `authorize` rechecks them. Its refusals would end the subscriptions for
- * good, although the client is about to reconnect with fresh credentials.
+ * The server stops asking for new credentials this many ms before the expiry. Unchanged credentials could otherwise
+ * expire while `authorize` rechecks them. Its refusals would end the subscriptions for good, although the client is
+ * about to reconnect with fresh credentials.
  */
 const QUIET_MS = 5_000;
 /** For short-lived credentials, this share of their lifetime replaces `QUIET_MS`. */
@@ -67,7 +67,7 @@ export class Expiry implements SocketEvents {
   readonly #authorization: Authorization;
   readonly #serving: Pick<Serving, "clock" | "countRejection">;
   #expiresAt: number;
-  /** The longest time for which credentials of this client were valid, in ms. */
+  /** The longest lifetime of this client's credentials so far, in ms. */
   #lifetimeMs = 0;
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
