@@ -9,7 +9,10 @@ export const NEEDS_IDLE_TIME: boolean = "Deno" in globalThis;
 export const BUSY_MS_MAX = 20;
 /** The length of a pause, in turns of the event loop. Empty turns take about 1 ms in total. */
 export const PAUSE_TURNS = 64;
-/** This many turns of a pause may be long because they read sockets, or finish the paused work, such as TLS writes. */
+/**
+ * This many of the longest turns in a pause do not count as the application's work. They may have read the sockets,
+ * or finished the TLS writes of the paused work.
+ */
 const OWN_TURNS = 4;
 /** If the application fills a pause, the paused work may then run this many times as long without a pause. */
 const WORK_PER_PAUSE = 4;

@@ -230,8 +230,8 @@ export class ClientChannels {
       throw error;
     }
     this.#openWeight += weight;
-    // A request needs up to two answers of `authorize` and one check of an `info`. The budgets grow by that much, so
-    // that bursts do not pile up.
+    // A request needs up to two answers of `authorize` and one check of an `info`. Adds their cost to the next turn's
+    // budgets, so that the queues keep up with a burst of requests.
     answerJobs.extend(2 * ANSWER_MS);
     infoJobs.extend(ANSWER_MS);
     try {
@@ -502,7 +502,7 @@ export class ClientChannels {
     let publications = 1;
     const start = (): Promise<unknown> =>
       this.#rights.check("publish", channel, undefined, () => publications);
-    // `start()` paces only an answer of `authorize`, and the right may be cached.
+    // If the right is cached, `start()` does not wait. All waiting publications would then start in one turn.
     const pace = (): Promise<void> =>
       this.#serving.channels.answerJobs.spend(publications * ANSWER_MS, this.#rights);
     const result = this.#subscribed.get(channel)?.decision?.promise.then(pace).then(start) ?? start();

@@ -158,7 +158,7 @@ describe("a member's info", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
     const { serving } = node.cluster;
-    // Uses up the budget of 20 turns, as checks of oversized infos would.
+    // Keeps the queue busy for 20 turns, like 20 slow checks of an oversized `info`.
     for (let turn = 0; turn < 20; turn++) void serving.channels.infoJobs.spend(14);
     let inTurn = 0, inTurnMax = 0;
     await sim.settle(Promise.all(Array.from({ length: 3_000 }, async (_, index) => {
@@ -669,7 +669,7 @@ describe("a client", () => {
     const answeredAt: number[] = [];
     // Each list takes 100 ms to encode.
     const now = (): number => sim.clock.now() + answeredAt.length * 100;
-    // Each empty turn takes a little time, so that pauses show in the virtual time.
+    // Gives each turn a short duration. Otherwise, a pause would take no simulated time.
     const turnMs = 1 / 64;
     const timer: Clock["timer"] = (delayMs, fire) => sim.clock.timer(Math.max(delayMs, turnMs), fire);
     const clock = pausingClock({ ...systemClock, now, timer });

@@ -10,12 +10,9 @@ import {
   TOPIC,
 } from "../../src/client_protocol.ts";
 import type { SocketEvents } from "../../src/lib/socket.ts";
-import { copyIdentity } from "../../src/server/admission.ts";
 import type { OpenSocket } from "../../src/server/contract.ts";
-import { Expiry } from "../../src/server/expiry.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { openClient } from "../support/open_client.ts";
-import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
 interface World extends AsyncDisposable {
@@ -138,7 +135,7 @@ describe("remove()", () => {
   test("a renewal that began before remove() grants all its channels except the removed ones", async () => {
     await using it = await world();
     const { sim, a } = it;
-    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 100_000 };
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
     const renewed = { ...eve, channels: { old: {}, new: {}, other: {} } };
     const slow = Promise.withResolvers<Identity>();
     const { events } = (await handshake(a, { ...eve, channels: { old: {} } }, slow.promise, renewed))();
@@ -157,7 +154,7 @@ describe("remove()", () => {
       const lists = Object.keys(renewed.channels).map((name) => a.cluster.channel(name).members());
       return (await sim.settle(Promise.all(lists))).map(({ length }) => length);
     };
-    await sim.clock.advance(80_000);
+    await sim.clock.advance(800);
     events.message(encodeRenewal({}));
     for (const name of ["old", "new"]) await sim.settle(a.cluster.channel(name).remove("eve"));
     slow.resolve(renewed);
@@ -169,11 +166,11 @@ describe("remove()", () => {
   test("a renewal can grant a channel that an overlapping earlier renewal has withdrawn", async () => {
     await using it = await world();
     const { sim, a } = it;
-    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 100_000 };
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
     const member = { ...eve, channels: { news: {} } };
     const slow = Promise.withResolvers<Identity>();
     const { events } = (await handshake(a, member, eve, slow.promise))();
-    await sim.clock.advance(80_000);
+    await sim.clock.advance(800);
     events.message(encodeRenewal({}));
     events.message(encodeRenewal({}));
     await sim.clock.advance(10);
@@ -416,30 +413,3 @@ test("a client can subscribe even if the `channels` getter of its identity has b
   await sim.clock.advance(100);
   expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
 });
-
-test.each([[3_600_000, 4, 7_500], [8_000, 3, 1_000]])(
-  "for credentials that last %d ms, a node asks for new ones %d times, and not in the last %d ms",
-  async (lifetimeMs, requests, lastMs) => {
-    const clock = new SimClock();
-    const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
-    let expiresAt = clock.wallTime() + lifetimeMs;
-    const expiry = new Expiry({ message: () => {}, close: () => {} }, sink, {
-      identity: copyIdentity({ expiresAt }),
-      url: "ws://node.test/ws",
-      headers: new Headers(),
-      // An `expiresAt` that is computed from a session's remaining time differs a little each time.
-      identify: async () => {
-        const identity = copyIdentity({ expiresAt: ++expiresAt });
-        return { admitted: true, connectionId: "1", ownId: false, identity };
-      },
-      renewed: () => {},
-    }, { clock, countRejection: () => {} });
-    for (let request = 1; request <= requests; request++) {
-      await clock.runUntil(() => sink.received.length === request, lifetimeMs);
-      expiry.message(encodeRenewal({}));
-    }
-    expect(expiresAt - clock.wallTime()).toBeGreaterThanOrEqual(lastMs);
-    await clock.advance(lifetimeMs);
-    expect([sink.received.length, sink.closedWith?.code]).toEqual([requests, 4_001]);
-  },
-);

@@ -466,6 +466,33 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
+  test.each([[3_600_000, 4, 7_500], [8_000, 3, 1_000]])(
+    "for credentials that last %d ms, a node asks for new ones %d times, and not in the last %d ms",
+    async (lifetimeMs, requests, lastMs) => {
+      const clock = new SimClock();
+      const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
+      let expiresAt = clock.wallTime() + lifetimeMs;
+      const expiry = new Expiry(NO_EVENTS, sink, {
+        identity: copyIdentity({ expiresAt }),
+        url: "ws://node.test/ws",
+        headers: new Headers(),
+        // Imitates `Date.now() + ttl`, which gives a slightly different `expiresAt` in each call.
+        identify: async () => {
+          const identity = copyIdentity({ expiresAt: ++expiresAt });
+          return { admitted: true, connectionId: "1", ownId: false, identity };
+        },
+        renewed: () => {},
+      }, { clock, countRejection: () => {} });
+      for (let request = 1; request <= requests; request++) {
+        await clock.runUntil(() => sink.received.length === request, lifetimeMs);
+        expiry.message(encodeRenewal({}));
+      }
+      expect(expiresAt - clock.wallTime()).toBeGreaterThanOrEqual(lastMs);
+      await clock.advance(lifetimeMs);
+      expect([sink.received.length, sink.closedWith?.code]).toEqual([requests, 4_001]);
+    },
+  );
+
   test("credentials are renewed and expire on time after the system's clock has jumped forward", async () => {
     const clock = new SimClock();
     const view = clock.view();

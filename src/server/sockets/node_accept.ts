@@ -152,7 +152,7 @@ function watchSilence(
   };
 }
 
-/** Lets Deno check its sockets twice, and returns whether the process had little else to do meanwhile. */
+/** Waits until Deno has checked its sockets twice. Returns whether the process was mostly idle during that time. */
 async function isIdle(clock: Clock): Promise<boolean> {
   const pauses = new TurnPauses(clock);
   const since = clock.now();
