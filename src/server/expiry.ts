@@ -12,20 +12,20 @@ import type { Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * The server stops asking for new credentials this many ms before the expiry. Unchanged credentials could otherwise
+ * In this many ms before the expiry, the server ignores renewals that do not change the expiry. Such credentials could
  * expire while `authorize` rechecks them. Its refusals would end the subscriptions for good, although the client is
  * about to reconnect with fresh credentials.
  */
-const QUIET_MS = 5_000;
-/** For short-lived credentials, this share of their lifetime replaces `QUIET_MS`. */
-const QUIET_SHARE = 0.1;
+const NEARLY_EXPIRED_MS = 5_000;
+/** An `expiresAt` that is computed from a session's remaining time may differ by this many ms in each call. */
+const EXPIRY_JITTER_MS = 1_000;
 /** The shortest interval between two requests for new credentials, in ms. */
 const RENEW_MS_MIN = 20;
 /** The longest time between two checks of the system clock, in ms. Timers do not notice when that clock jumps. */
 const CLOCK_CHECK_MS = 60_000;
 /**
  * The maximum number of renewals that a client can save up. The client may renew its credentials once per
- * request from the server, which sends up to 4 requests before the credentials expire.
+ * request from the server, which sends about 12 requests before the credentials expire.
  *
  * Each renewal restarts the `authorize` checks, so a client with unlimited renewals could keep postponing a
  * refusal.
@@ -67,8 +67,8 @@ export class Expiry implements SocketEvents {
   readonly #authorization: Authorization;
   readonly #serving: Pick<Serving, "clock" | "countRejection">;
   #expiresAt: number;
-  /** The longest lifetime of this client's credentials so far, in ms. */
-  #lifetimeMs = 0;
+  /** The `wallTime()` at which the current credentials were accepted. */
+  #acceptedAt: number;
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
@@ -91,6 +91,7 @@ export class Expiry implements SocketEvents {
     this.#authorization = authorization;
     this.#serving = serving;
     this.#expiresAt = authorization.identity.expiresAt ?? Infinity;
+    this.#acceptedAt = serving.clock.wallTime();
     this.#wait();
   }
 
@@ -126,10 +127,7 @@ export class Expiry implements SocketEvents {
     const now = this.#serving.clock.wallTime();
     const leftMs = this.#expiresAt - now;
     const untilRenewalMs = Math.max(leftMs - RENEW_BEFORE_MS, leftMs / 2);
-    this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
-    const quietMs = Math.min(QUIET_MS, QUIET_SHARE * this.#lifetimeMs);
-    const mayRenew = this.#authorization.identify !== undefined &&
-      untilRenewalMs >= Math.max(quietMs, RENEW_MS_MIN);
+    const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
       if (this.#serving.clock.wallTime() >= this.#expiresAt) {
         this.#serving.countRejection("unauthorized");
@@ -176,11 +174,22 @@ export class Expiry implements SocketEvents {
     // client could keep its connection open by renewing with anonymous credentials.
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
+    const { expiresAt = Infinity } = admission.identity;
+    if (this.#staysNearlyExpired(expiresAt)) return;
     this.#lastAccepted = number;
-    this.#expiresAt = admission.identity.expiresAt ?? Infinity;
+    this.#acceptedAt = this.#serving.clock.wallTime();
+    this.#expiresAt = expiresAt;
     this.#authorization.renewed(admission.identity, removed);
     this.#timer?.cancel();
     if (this.#expiresAt !== Infinity) this.#wait();
+  }
+
+  /** Whether the credentials are about to expire, and a renewal with this `expiresAt` would not change that. */
+  #staysNearlyExpired(expiresAt: number): boolean {
+    const now = this.#serving.clock.wallTime();
+    // Credentials with a short lifetime gain only the time since they were last renewed. That is not jitter.
+    const jitterMs = Math.min(EXPIRY_JITTER_MS, (now - this.#acceptedAt) / 2);
+    return this.#expiresAt - now < NEARLY_EXPIRED_MS && Math.abs(expiresAt - this.#expiresAt) <= jitterMs;
   }
 
   #refuse(reason: string): void {

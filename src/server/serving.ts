@@ -152,8 +152,9 @@ export interface Identity {
    *
    * The server asks for new credentials at most a minute before the expiry. They wait behind the client's
    * earlier messages, so a throttled client may still be closed, and then loses its unread messages. If the new
-   * credentials do not extend the expiry, the server asks again, up to four times in all. After each renewal, it
-   * checks all of the client's subscriptions again.
+   * credentials do not extend the expiry, the server asks again, about a dozen times in all. After each renewal, it
+   * checks all of the client's subscriptions again. In the last 5 seconds, it ignores renewals that do not change the
+   * expiry.
    *
    * `acceptor()` has no `authenticate` and cannot renew credentials. There, the SDK reconnects instead.
    */

@@ -466,32 +466,50 @@ describe("new credentials", () => {
     expect([renewed.length, sink.closedWith?.code]).toEqual([1, 4001]);
   });
 
-  test.each([[3_600_000, 4, 7_500], [8_000, 3, 1_000]])(
-    "for credentials that last %d ms, a node asks for new ones %d times, and not in the last %d ms",
-    async (lifetimeMs, requests, lastMs) => {
-      const clock = new SimClock();
-      const sink = Object.assign(new FakeSink(clock), { terminate: () => {} });
-      let expiresAt = clock.wallTime() + lifetimeMs;
-      const expiry = new Expiry(NO_EVENTS, sink, {
-        identity: copyIdentity({ expiresAt }),
-        url: "ws://node.test/ws",
-        headers: new Headers(),
-        // Imitates `Date.now() + ttl`, which gives a slightly different `expiresAt` in each call.
-        identify: async () => {
-          const identity = copyIdentity({ expiresAt: ++expiresAt });
-          return { admitted: true, connectionId: "1", ownId: false, identity };
-        },
-        renewed: () => {},
-      }, { clock, countRejection: () => {} });
-      for (let request = 1; request <= requests; request++) {
-        await clock.runUntil(() => sink.received.length === request, lifetimeMs);
-        expiry.message(encodeRenewal({}));
-      }
-      expect(expiresAt - clock.wallTime()).toBeGreaterThanOrEqual(lastMs);
-      await clock.advance(lifetimeMs);
-      expect([sink.received.length, sink.closedWith?.code]).toEqual([requests, 4_001]);
-    },
-  );
+  /**
+   * Answers every renewal request until the first credentials have expired. `gainMs` returns how far a renewal moves
+   * the expiry. The result lists how many ms were left at each renewal that the node accepted.
+   */
+  async function acceptedRenewals(lifetimeMs: number, gainMs: (leftMs: number) => number): Promise<number[]> {
+    const clock = new SimClock();
+    const sink = Object.assign(new FakeSink(clock), {
+      terminate: () => {},
+      send: () => (clock.timer(0, () => expiry.message(encodeRenewal({}))), true),
+    });
+    const firstExpiresAt = clock.wallTime() + lifetimeMs;
+    const accepted: number[] = [];
+    const expiry: Expiry = new Expiry(NO_EVENTS, sink, {
+      identity: copyIdentity({ expiresAt: firstExpiresAt }),
+      url: "ws://node.test/ws",
+      headers: new Headers(),
+      identify: async () => {
+        const expiresAt = firstExpiresAt + gainMs(firstExpiresAt - clock.wallTime());
+        return { admitted: true, connectionId: "1", ownId: false, identity: copyIdentity({ expiresAt }) };
+      },
+      renewed: () => void accepted.push(firstExpiresAt - clock.wallTime()),
+    }, { clock, countRejection: () => {} });
+    await clock.advance(lifetimeMs);
+    return accepted;
+  }
+
+  test("in the last 5 seconds, a node ignores renewals that do not change the expiry", async () => {
+    expect(await acceptedRenewals(120_000, () => 0)).toEqual([60_000, 30_000, 15_000, 7_500]);
+    // A client may also reconnect shortly before its credentials expire.
+    expect(await acceptedRenewals(2_000, () => 0)).toEqual([]);
+  });
+
+  test("in the last 5 seconds, a node ignores renewals whose expiry differs only by rounding", async () => {
+    expect(await acceptedRenewals(16_000, (leftMs) => leftMs < 5_000 ? 999 : 0)).toEqual([8_000]);
+  });
+
+  test("a client can renew credentials that are refreshed only in their last 5 seconds", async () => {
+    const accepted = await acceptedRenewals(120_000, (leftMs) => leftMs < 5_000 ? 120_000 : 0);
+    expect(accepted.at(-1)).toBe(3_750);
+  });
+
+  test("a client can renew credentials that last less than a second", async () => {
+    expect(await acceptedRenewals(800, (leftMs) => 800 - leftMs)).toEqual([400, 0]);
+  });
 
   test("credentials are renewed and expire on time after the system's clock has jumped forward", async () => {
     const clock = new SimClock();

@@ -34,6 +34,7 @@ const REMOTE = { address: "127.0.0.1", port: 1, loopback: true };
 /** Credentials. `answers` holds what `authorize` returns for them, keyed by `<action> <channel>`. */
 interface Token extends Identity {
   readonly number: number;
+  readonly expiresAt: number;
   readonly answers: Record<string, boolean | { info: string }>;
 }
 
@@ -41,6 +42,7 @@ interface Token extends Identity {
 interface Connection {
   /** The newest credentials that `authenticate` has accepted. */
   token: Token;
+  readonly connectedAt: number;
   renewedAt?: number;
   /** The channels in `token.channels`, except those revoked with `remove()`. */
   listed: Record<string, { readonly info?: unknown }>;
@@ -249,6 +251,7 @@ class World {
     const token = admission.identity.original as Token;
     const connection: Connection = this.#connection = {
       token,
+      connectedAt: this.#sim.clock.now(),
       listed: { ...token.channels },
       reasons: new Map(),
       removals: [],
@@ -261,6 +264,9 @@ class World {
       const renewal = await this.#identify(request);
       const next = renewal.admitted ? renewal.identity.original as Token : token;
       if (!isOpen() || next.number <= connection.token.number) return renewal;
+      // These tokens are always about to expire, so the node ignores one that hardly changes the expiry.
+      const ageMs = this.#sim.clock.now() - (connection.renewedAt ?? connection.connectedAt);
+      if (Math.abs(next.expiresAt - connection.token.expiresAt) <= ageMs / 2) return renewal;
       const listed = { ...next.channels };
       for (const name of connection.removals.slice(start)) delete listed[name];
       for (const name in listed) if (!connection.known.includes(name)) note(connection, name, "listed");
