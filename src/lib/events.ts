@@ -1,5 +1,6 @@
 import type { Logger } from "./logger.ts";
 import { describeThrown } from "./errors.ts";
+import { isPromise } from "./is_promise.ts";
 
 /** Removes the listener that was added. Does nothing when called again. */
 export type Unsubscribe = () => void;
@@ -38,7 +39,7 @@ export class Emitter<Events extends object> {
     for (const listener of [...listeners]) {
       try {
         const returned = listener(event);
-        if (returned instanceof Promise) returned.catch((thrown) => this.#report(name, thrown));
+        if (isPromise(returned)) returned.catch((thrown) => this.#report(name, thrown));
       } catch (thrown) {
         this.#report(name, thrown);
       }

@@ -1,4 +1,5 @@
 import { Deque } from "./deque.ts";
+import { isPromise } from "./is_promise.ts";
 
 /**
  * Collects the results of concurrent tasks and passes them on in the order in which the tasks were pushed. A
@@ -21,7 +22,7 @@ export class InOrder<Result> {
   }
 
   push(work: Result | Promise<Result>): void {
-    if (!(work instanceof Promise)) {
+    if (!isPromise(work)) {
       if (this.#waiting.size === 0) this.#handOn(work);
       else this.#waiting.pushBack({ settled: true, result: work });
       return;

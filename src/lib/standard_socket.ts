@@ -13,6 +13,7 @@ import type { Clock, Timer } from "./clock.ts";
 import { ABNORMAL, CLOSE } from "./close_codes.ts";
 import { cutReason } from "./close_frame.ts";
 import { describeThrown, reasonOf } from "./errors.ts";
+import { isPromise } from "./is_promise.ts";
 import { type Logger, silentLogger } from "./logger.ts";
 import type { Socket, SocketEvents } from "./socket.ts";
 
@@ -223,7 +224,7 @@ class StandardSocket implements Socket {
     };
     try {
       const returned = run();
-      if (returned instanceof Promise) returned.catch(failed);
+      if (isPromise(returned)) returned.catch(failed);
     } catch (thrown) {
       failed(thrown);
     }

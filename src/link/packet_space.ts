@@ -1,5 +1,6 @@
 import { type Bytes, getUint32, getUint48 } from "../lib/bytes.ts";
 import { InOrder } from "../lib/in_order.ts";
+import { isPromise } from "../lib/is_promise.ts";
 import type { Path } from "../transport.ts";
 import type { DropReason } from "./contract.ts";
 import { DATA_HEADER_BYTES, type PacketPlan } from "./packet.ts";
@@ -92,7 +93,7 @@ export class PacketSpace {
     if (this.#openingBytes + weight > OPENING_BYTES_MAX) return this.#node.dropped("flood");
     this.#openingBytes += weight;
     const opening = this.#protection.open(packet);
-    if (opening instanceof Promise) this.#inbound.push(opening.then((items) => ({ number, weight, items })));
+    if (isPromise(opening)) this.#inbound.push(opening.then((items) => ({ number, weight, items })));
     else this.#inbound.push({ number, weight, items: opening });
   }
 

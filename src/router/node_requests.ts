@@ -17,6 +17,7 @@ import { type Bytes, sharedUtf8 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { describeThrown, type ErrorCode, FlotillaError, knownErrorCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
+import { isPromise } from "../lib/is_promise.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
@@ -351,7 +352,7 @@ export class NodeRequests implements LinkService {
     if (this.#stopped) return report("stopped");
     if (calls === undefined || this.#isolated.has(topic)) return run();
     const outcome = calls.add(nodeId, { run, bytes: data.length, deadline: clock.now() + timeoutMs });
-    if (outcome instanceof Promise) void outcome.then(report);
+    if (isPromise(outcome)) void outcome.then(report);
     else report(outcome);
   }
 

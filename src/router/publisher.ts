@@ -22,6 +22,7 @@ import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
+import { isPromise } from "../lib/is_promise.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { LoopPauses } from "../lib/loop_pauses.ts";
 import { type CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
@@ -322,7 +323,7 @@ export class Publisher implements LinkService {
   }
 
   #answer(session: Session, number: number, result: Published | Promise<Published>): void {
-    if (result instanceof Promise) return void result.then((known) => this.#answer(session, number, known));
+    if (isPromise(result)) return void result.then((known) => this.#answer(session, number, known));
     this.#writer.varint(number);
     this.#writer.varint(result.connections);
     this.#writer.varint(result.unknown);

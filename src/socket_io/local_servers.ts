@@ -4,6 +4,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
+import { isPromise } from "../lib/is_promise.ts";
 import { MESSAGE_BYTES_MAX_DEFAULT } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
@@ -371,7 +372,7 @@ export class LocalServers<Message> {
           cost += local.countTargets?.(message) ?? 0;
           const answer = local.receive(message, nodeId, arrivedAt);
           // The answers may be awaited only in a later turn. An unhandled rejection would end the process.
-          if (answer instanceof Promise) answer.catch(() => {});
+          if (isPromise(answer)) answer.catch(() => {});
           answers.push(answer);
         } catch (thrown) {
           // Throws only after the loop, so that the rest of the batch is handled. The cluster logs the error.

@@ -7,6 +7,7 @@ import { describeThrown, reasonOf } from "../../lib/errors.ts";
 import { NODE_PING_SHARE } from "../../lib/heartbeat.ts";
 import type { Socket, SocketEvents } from "../../lib/socket.ts";
 import type { Bytes } from "../../lib/bytes.ts";
+import { isPromise } from "../../lib/is_promise.ts";
 import { isLonger } from "../../lib/utf8_length.ts";
 import type { ClientSettings } from "../contract.ts";
 import type { Visit } from "./connection_limiter.ts";
@@ -450,7 +451,7 @@ export class ServerSocket implements Socket {
     if (this.#events === undefined) return;
     try {
       const returned: unknown = call(this.#events);
-      if (!(returned instanceof Promise)) return;
+      if (!isPromise(returned)) return;
       this.#countUnhandled(1, bytes);
       returned.catch((thrown) => this.#failed(thrown)).finally(() => this.#countUnhandled(-1, -bytes));
     } catch (thrown) {
