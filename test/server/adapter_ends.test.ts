@@ -268,10 +268,23 @@ test("announcements without a message count towards messagesPerSecond", async ()
 test("a client that has read all but a few bytes of a long burst counts as alive", () => {
   const { socket, raw, checked } = sdkSocket();
   socket.send(new Uint8Array(200_000));
+  Object.assign(raw, { bufferedBytes: 200_000 });
   checked(9);
   Object.assign(raw, { bufferedBytes: 100 });
   socket.drained();
   expect(checked(9)).not.toContain("terminated");
+});
+
+test("a silent client does not count as alive if the kernel merely has room for a long message", () => {
+  const { socket, raw, checked } = sdkSocket();
+  checked(9);
+  socket.send(new Uint8Array(300_000));
+  // The fragments of the message leave the buffer one after the other.
+  for (const bufferedBytes of [40_000, 0]) {
+    Object.assign(raw, { bufferedBytes });
+    socket.drained();
+  }
+  expect(checked(1)).toContain("terminated");
 });
 
 test("the server sends no pongs to a silent SDK client", () => {

@@ -121,6 +121,8 @@ export class ServerSocket implements Socket {
   #bufferedPongs = 0;
   /** About how many bytes were sent since the send buffer was last seen empty. */
   #downloadBytes = 0;
+  /** Whether the send buffer held data at the last check. */
+  #wasBuffered = false;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -349,9 +351,11 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return;
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
     // come too late, because the ping is queued behind the buffered data. A paused socket reads no pongs at
-    // all, so there a fully drained buffer is also a sign of life.
+    // all, so there a fully drained buffer is also a sign of life. A buffer that was empty at the last check proves
+    // nothing: the kernel or a proxy may just have had room for it.
     const isEmpty = this.#raw.bufferedBytes === 0;
-    if ((!isEmpty || this.#paused) && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
+    const isReading = (!isEmpty && this.#wasBuffered) || this.#paused;
+    if (isReading && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
     if (isEmpty) this.#bufferedPongs = this.#downloadBytes = 0;
     this.#handle((events) => events.drain?.());
   }
@@ -387,6 +391,7 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return;
     // The handlers of other clients may have caught up, while this client's handlers wait for more of its data.
     if (this.#paused) this.#pauseOrResume();
+    this.#wasBuffered = this.#raw.bufferedBytes > 0;
     this.#silentChecks++;
     this.#checksSinceSend++;
     // The client's pings go unanswered while reading is paused, and while they wait behind a slow upload. Send a
