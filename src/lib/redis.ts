@@ -1,15 +1,26 @@
 /** Loads the optional dependency node-redis, prepares its sockets, and validates Redis URLs. */
+import { FlotillaError } from "./errors.ts";
 import { orFromNpm } from "./npm_package.ts";
 
 export type RedisModule = typeof import("redis");
 
-/** Loads node-redis. Rejects with `unsupported` if it is not installed. */
+/**
+ * Loads node-redis. Rejects with `unsupported` if it is not installed, or older than version 5. package.json allows
+ * older versions, because npm would otherwise refuse to install Flotilla in an application that uses one itself.
+ */
 export async function loadRedis(): Promise<RedisModule> {
+  let redis: RedisModule;
   try {
-    return await import("redis");
+    redis = await import("redis");
   } catch (thrown) {
     return await orFromNpm<RedisModule>("redis@^6.0.0")(thrown);
   }
+  // Version 5 added this function.
+  if (redis.createSentinel !== undefined) return redis;
+  throw new FlotillaError(
+    "unsupported",
+    'cannot use the installed package redis, because it is older than version 5: run npm install "redis@^6.0.0"',
+  );
 }
 
 /**

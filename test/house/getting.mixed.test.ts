@@ -62,14 +62,15 @@ const CHECKS = [...textOf(FIRST_DAY[0]).matchAll(/^check\(\s*"(.+)",/gm)].map(([
 describe("the npm package", () => {
   let project: Folder;
   let script: string;
+  let tarball: string;
+  // Without `--loglevel`, npm would inherit the log level of the test run, and might print less.
+  const npm = ["install", "--loglevel=notice", "--no-audit", "--no-fund", "--prefer-offline"];
 
   beforeAll(async () => {
     project = emptyFolder();
     await using repository = freshClone();
-    const tarball = pack(repository, project);
+    tarball = pack(repository, project);
     project.write("package.json", JSON.stringify({ name: "project", private: true, type: "module" }));
-    // Without `--loglevel`, npm would inherit the log level of the test run, and might print less.
-    const npm = ["install", "--loglevel=notice", "--no-audit", "--no-fund", "--prefer-offline"];
     const packages = [tarball, "oldest-hono@npm:hono@4.8.0"];
     const installed = await runChild("npm", [...npm, ...packages], {
       cwd: project.path,
@@ -162,6 +163,25 @@ for (const options of [
     },
     TEST_TIMEOUT_MS,
   );
+
+  test("the npm package installs beside redis 4, and start() refuses to use that version", async () => {
+    await using old = emptyFolder();
+    old.write("package.json", JSON.stringify({ private: true, dependencies: { redis: "4.7.1" } }));
+    const options = { cwd: old.path, timeoutMs: INSTALL_TIMEOUT_MS };
+    expect((await runChild("npm", [...npm, tarball], options)).output).toContain("added");
+    const program = old.write(
+      "redis.mjs",
+      `import { createCluster } from "flotilla";
+const broker = { transportType: "redis", redisConnectionString: "redis://127.0.0.1:1" };
+const cluster = createCluster({ nodeId: "a", secret: "only the nodes know", ...broker });
+await cluster.start().catch(({ code, message }) => console.log(code, message));
+`,
+    );
+    for (const runtime of RUNTIMES) {
+      const ran = await runChild(...commandFor(runtime, program), options);
+      expect(ran.output).toMatch(/^unsupported .*older than version 5/);
+    }
+  }, INSTALL_TIMEOUT_MS);
 
   test("the npm package can be loaded by Cloudflare Workers, which have no Node modules", async () => {
     const program = `import { createCluster } from "flotilla";
