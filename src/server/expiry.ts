@@ -69,6 +69,8 @@ export class Expiry implements SocketEvents {
   #expiresAt: number;
   /** The `wallTime()` at which the current credentials were accepted. */
   #acceptedAt: number;
+  /** The query of the latest renewal, if that renewal did not change the expiry. */
+  #futileQuery: string | undefined;
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
@@ -155,6 +157,8 @@ export class Expiry implements SocketEvents {
    */
   async #renew(queryText: string): Promise<void> {
     const { identity, url, headers, identify } = this.#authorization;
+    // If many credentials expire together, these calls of `authenticate` would delay the clients' reconnects.
+    if (queryText === this.#futileQuery && this.#isNearlyExpired()) return;
     if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
     // `identify` would reject such a query too, but only after the slow parsing below.
     if (refusalOfUrl(`?${queryText}`) !== undefined) return;
@@ -175,7 +179,9 @@ export class Expiry implements SocketEvents {
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
     const { expiresAt = Infinity } = admission.identity;
-    if (this.#staysNearlyExpired(expiresAt)) return;
+    const isFutile = this.#isSameExpiry(expiresAt);
+    this.#futileQuery = isFutile ? queryText : undefined;
+    if (isFutile && this.#isNearlyExpired()) return;
     this.#lastAccepted = number;
     this.#acceptedAt = this.#serving.clock.wallTime();
     this.#expiresAt = expiresAt;
@@ -184,12 +190,15 @@ export class Expiry implements SocketEvents {
     if (this.#expiresAt !== Infinity) this.#wait();
   }
 
-  /** Whether the credentials are about to expire, and a renewal with this `expiresAt` would not change that. */
-  #staysNearlyExpired(expiresAt: number): boolean {
-    const now = this.#serving.clock.wallTime();
+  #isNearlyExpired(): boolean {
+    return this.#expiresAt - this.#serving.clock.wallTime() < NEARLY_EXPIRED_MS;
+  }
+
+  /** Whether `expiresAt` is the current expiry, apart from jitter. */
+  #isSameExpiry(expiresAt: number): boolean {
     // Credentials with a short lifetime gain only the time since they were last renewed. That is not jitter.
-    const jitterMs = Math.min(EXPIRY_JITTER_MS, (now - this.#acceptedAt) / 2);
-    return this.#expiresAt - now < NEARLY_EXPIRED_MS && Math.abs(expiresAt - this.#expiresAt) <= jitterMs;
+    const ageMs = this.#serving.clock.wallTime() - this.#acceptedAt;
+    return Math.abs(expiresAt - this.#expiresAt) <= Math.min(EXPIRY_JITTER_MS, ageMs / 2);
   }
 
   #refuse(reason: string): void {

@@ -468,13 +468,20 @@ describe("new credentials", () => {
 
   /**
    * Answers every renewal request until the first credentials have expired. `gainMs` returns how far a renewal moves
-   * the expiry. The result lists how many ms were left at each renewal that the node accepted.
+   * the expiry, and `query` returns its credentials. The result lists how many ms were left at each renewal that the
+   * node accepted.
    */
-  async function acceptedRenewals(lifetimeMs: number, gainMs: (leftMs: number) => number): Promise<number[]> {
+  async function acceptedRenewals(
+    lifetimeMs: number,
+    gainMs: (leftMs: number) => number,
+    query = (leftMs: number) => ({ token: `${leftMs}` }),
+  ): Promise<number[]> {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), {
       terminate: () => {},
-      send: () => (clock.timer(0, () => expiry.message(encodeRenewal({}))), true),
+      send: () => (clock.timer(0, () =>
+        expiry.message(encodeRenewal(query(firstExpiresAt - clock.wallTime())))),
+        true),
     });
     const firstExpiresAt = clock.wallTime() + lifetimeMs;
     const accepted: number[] = [];
@@ -500,6 +507,12 @@ describe("new credentials", () => {
 
   test("in the last 5 seconds, a node ignores renewals whose expiry differs only by rounding", async () => {
     expect(await acceptedRenewals(16_000, (leftMs) => leftMs < 5_000 ? 999 : 0)).toEqual([8_000]);
+  });
+
+  test("in the last 5 seconds, a node does not authenticate unchanged credentials again", async () => {
+    const calls: number[] = [];
+    await acceptedRenewals(120_000, (leftMs) => (calls.push(leftMs), 0), () => ({ token: "cached" }));
+    expect(calls).toEqual([60_000, 30_000, 15_000, 7_500]);
   });
 
   test("a client can renew credentials that are refreshed only in their last 5 seconds", async () => {
