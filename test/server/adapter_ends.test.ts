@@ -287,6 +287,25 @@ test("a silent client does not count as alive if the kernel merely has room for 
   expect(checked(1)).toContain("terminated");
 });
 
+test("a client that answers pings has the whole heartbeat timeout to read a long message", () => {
+  const { socket, raw, checked } = sdkSocket();
+  checked(3);
+  // Pings that are sent after the message wait behind it, and get no answer in this test.
+  raw.ping = () => (socket.heard(), true);
+  raw.send = () => (raw.ping = () => true, true);
+  socket.send(new Uint8Array(300_000));
+  expect(checked(9)).not.toContain("terminated");
+});
+
+test("a burst of long messages causes only one ping", () => {
+  const { socket, raw, checked } = sdkSocket();
+  let pings = 0;
+  raw.ping = () => ++pings > 0;
+  checked(1);
+  for (let message = 0; message < 3; message++) socket.send(new Uint8Array(300_000));
+  expect(pings).toBe(1);
+});
+
 test("the server sends no pongs to a silent SDK client", () => {
   expect(sdkSocket().checked(10)).toEqual(["terminated"]);
 });

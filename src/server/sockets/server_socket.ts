@@ -1,4 +1,4 @@
-import { isLong } from "../../client_protocol.ts";
+import { isLong, LONG_BYTES } from "../../client_protocol.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
 import { cutReason, sendableCode } from "../../lib/close_frame.ts";
@@ -123,6 +123,7 @@ export class ServerSocket implements Socket {
   #downloadBytes = 0;
   /** Whether the send buffer held data at the last check. */
   #wasBuffered = false;
+  #mayPingAhead = false;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -176,11 +177,22 @@ export class ServerSocket implements Socket {
     this.#checksSinceSend = 0;
     this.#downloadBytes += data.length;
     try {
+      if (data.length > LONG_BYTES) this.#pingAhead();
       return this.#raw.send(data);
     } catch (thrown) {
       this.#refused(thrown);
       return false;
     }
+  }
+
+  /**
+   * Pings a client before a long message, at most once per check. A later ping would wait behind the message. The pong
+   * to this one gives the client the whole timeout to read it.
+   */
+  #pingAhead(): void {
+    if (!this.#mayPingAhead) return;
+    this.#mayPingAhead = false;
+    this.#raw.ping();
   }
 
   /** Does not use `Pace.unhandledMemory`, because clients that never read could keep that budget full. */
@@ -392,6 +404,8 @@ export class ServerSocket implements Socket {
     // The handlers of other clients may have caught up, while this client's handlers wait for more of its data.
     if (this.#paused) this.#pauseOrResume();
     this.#wasBuffered = this.#raw.bufferedBytes > 0;
+    // Nodes, which have no `#pace`, send heartbeats of their own.
+    this.#mayPingAhead = this.#pace !== undefined;
     this.#silentChecks++;
     this.#checksSinceSend++;
     // The client's pings go unanswered while reading is paused, and while they wait behind a slow upload. Send a
