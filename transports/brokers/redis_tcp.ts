@@ -6,8 +6,11 @@ import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
 import { loadRedis, singleUseSocket } from "../../src/lib/redis.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
-/** How long node-redis may take for the DNS lookup and the TCP and TLS handshakes together. */
-const CONNECT_MS_MAX = 5_000;
+/**
+ * How long node-redis may take for the DNS lookup and the TCP and TLS handshakes together. If the first name server is
+ * down, the system asks the second after 5 s (resolv.conf(5)).
+ */
+const CONNECT_MS_MAX = 7_000;
 /** How often the node checks whether Redis has become a replica. */
 const ROLE_CHECK_MS = 2_000;
 

@@ -1,4 +1,4 @@
-/** Tests how a node begins a TLS connection to a broker. */
+/** Tests how a node begins a TCP or TLS connection to a broker. */
 import type { Buffer } from "node:buffer";
 import { type AddressInfo, createServer, type Server, Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
@@ -81,6 +81,27 @@ test("a TCP connection that is prepared for Redis has keepalive, so that a firew
     expect("socket" in options && keptAlive.has(options.socket)).toBe("Deno" in globalThis);
   } finally {
     Socket.prototype.setKeepAlive = setKeepAlive;
+    attempt.abort();
+    server.close();
+  }
+});
+
+test("a node gives Redis more than 5 seconds to connect, because a lookup takes that long if the first name server is down", async () => {
+  const server = createServer((socket) => socket.destroy());
+  await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
+  const { setTimeout } = Socket.prototype;
+  const timeoutsMs: number[] = [];
+  Socket.prototype.setTimeout = function (this: Socket, timeoutMs: number) {
+    timeoutsMs.push(timeoutMs);
+    return this;
+  };
+  const attempt = new AbortController();
+  try {
+    const broker = redisBroker(`redis://127.0.0.1:${(server.address() as AddressInfo).port}`);
+    await new Promise((lost) => broker.open(["x"], { message() {}, lost }, attempt.signal).catch(lost));
+    expect(Math.max(...timeoutsMs)).toBeGreaterThan(6_000);
+  } finally {
+    Socket.prototype.setTimeout = setTimeout;
     attempt.abort();
     server.close();
   }
