@@ -46,8 +46,8 @@ import { type ClusterTransport, TRANSPORT_NAMES, type TransportName } from "../t
 /** The options of `createCluster()`. All but `nodeId` have defaults. */
 export interface ClusterOptions {
   /**
-   * Identifies this node in the cluster. Must stay the same across restarts. 1 to 128 bytes, no control
-   * characters.
+   * Identifies this node in the cluster. 1 to 128 bytes, no control characters. Two running nodes must not share an id.
+   * It should stay the same across restarts, and must do so if the node has a `dataDir` or other nodes list the id.
    */
   readonly nodeId: string;
   /**
