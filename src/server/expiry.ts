@@ -157,7 +157,8 @@ export class Expiry implements SocketEvents {
    */
   async #renew(queryText: string): Promise<void> {
     const { identity, url, headers, identify } = this.#authorization;
-    // If many credentials expire together, these calls of `authenticate` would delay the clients' reconnects.
+    // Skips `authenticate` for a repeated query. If many credentials expire together, needless calls would delay
+    // the clients' reconnects.
     if (queryText === this.#futileQuery && this.#isNearlyExpired()) return;
     if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
     // `identify` would reject such a query too, but only after the slow parsing below.

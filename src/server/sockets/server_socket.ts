@@ -123,6 +123,7 @@ export class ServerSocket implements Socket {
   #downloadBytes = 0;
   /** Whether the send buffer held data at the last check. */
   #wasBuffered = false;
+  /** Whether `#pingAhead()` may send a ping before the next check. */
   #mayPingAhead = false;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
@@ -404,7 +405,7 @@ export class ServerSocket implements Socket {
     // The handlers of other clients may have caught up, while this client's handlers wait for more of its data.
     if (this.#paused) this.#pauseOrResume();
     this.#wasBuffered = this.#raw.bufferedBytes > 0;
-    // Nodes, which have no `#pace`, send heartbeats of their own.
+    // Only clients have a `#pace`. Other nodes need no such ping, because links have their own heartbeats.
     this.#mayPingAhead = this.#pace !== undefined;
     this.#silentChecks++;
     this.#checksSinceSend++;
