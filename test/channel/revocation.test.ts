@@ -166,14 +166,15 @@ describe("remove()", () => {
   test("a renewal can grant a channel that an overlapping earlier renewal has withdrawn", async () => {
     await using it = await world();
     const { sim, a } = it;
-    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
+    const eve = { connectionId: "eve", expiresAt: a.clock.wallTime() + 100_000 };
     const member = { ...eve, channels: { news: {} } };
     const slow = Promise.withResolvers<Identity>();
     const { events } = (await handshake(a, member, eve, slow.promise))();
-    await sim.clock.advance(800);
+    await sim.clock.advance(80_000);
     events.message(encodeRenewal({}));
     events.message(encodeRenewal({}));
     await sim.clock.advance(10);
+    expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(0);
     slow.resolve(member);
     await sim.clock.advance(10);
     expect(await sim.settle(a.cluster.channel("news").members())).toHaveLength(1);
