@@ -12,8 +12,8 @@ import type { Serving } from "./serving.ts";
  */
 const RENEW_BEFORE_MS = 60_000;
 /**
- * In this many ms before the expiry, the server ignores renewals that do not change the expiry. Such credentials could
- * expire while `authorize` rechecks them. Its refusals would end the subscriptions for good, although the client is
+ * When less than this many ms are left, the server ignores renewals that do not change the expiry. Such credentials
+ * could expire while `authorize` rechecks them. Its refusals would end the subscriptions for good, although the client is
  * about to reconnect with fresh credentials.
  */
 const NEARLY_EXPIRED_MS = 5_000;

@@ -479,9 +479,10 @@ describe("new credentials", () => {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), {
       terminate: () => {},
-      send: () => (clock.timer(0, () =>
-        expiry.message(encodeRenewal(query(firstExpiresAt - clock.wallTime())))),
-        true),
+      send() {
+        clock.timer(0, () => expiry.message(encodeRenewal(query(firstExpiresAt - clock.wallTime()))));
+        return true;
+      },
     });
     const firstExpiresAt = clock.wallTime() + lifetimeMs;
     const accepted: number[] = [];

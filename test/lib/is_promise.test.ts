@@ -8,7 +8,7 @@ import { silentLogger } from "../../src/lib/logger.ts";
 
 const OtherPromise = runInNewContext("Promise") as PromiseConstructor;
 
-test("InOrder waits for a promise of another class", async () => {
+test("InOrder waits for a promise from another realm", async () => {
   const results: number[] = [];
   const inOrder = new InOrder<number>((result) => results.push(result));
   inOrder.push(OtherPromise.resolve(1));
@@ -17,7 +17,7 @@ test("InOrder waits for a promise of another class", async () => {
   expect(results).toEqual([1, 2]);
 });
 
-test("an emitter logs the failure of a listener that returns a promise of another class", async () => {
+test("an emitter logs the failure of a listener that returns a promise from another realm", async () => {
   const logged = Promise.withResolvers<string>();
   const emitter = new Emitter<{ message: string }>({ ...silentLogger, error: logged.resolve });
   emitter.on("message", () => OtherPromise.reject(new Error("the database is down")));
@@ -25,6 +25,6 @@ test("an emitter logs the failure of a listener that returns a promise of anothe
   expect(await logged.promise).toContain("listener");
 });
 
-test("a lazy database query is not a promise, because calling its then() would run it", () => {
+test("isPromise() is false for other thenables, such as a lazy database query that then() would start", () => {
   expect([{ then: () => {}, catch: () => {} }, null, undefined, "text"].filter(isPromise)).toEqual([]);
 });

@@ -275,7 +275,7 @@ test("a client that has read all but a few bytes of a long burst counts as alive
   expect(checked(9)).not.toContain("terminated");
 });
 
-test("a silent client does not count as alive if the kernel merely has room for a long message", () => {
+test("a silent client is terminated even if a long message has just drained into the kernel's buffer", () => {
   const { socket, raw, checked } = sdkSocket();
   checked(9);
   socket.send(new Uint8Array(300_000));
@@ -291,8 +291,12 @@ test("a client that answers pings has the whole heartbeat timeout to read a long
   const { socket, raw, checked } = sdkSocket();
   checked(3);
   // Pings that are sent after the message wait behind it, and get no answer in this test.
-  raw.ping = () => (socket.heard(), true);
-  raw.send = () => (raw.ping = () => true, true);
+  let isSending = false;
+  raw.send = () => isSending = true;
+  raw.ping = () => {
+    if (!isSending) socket.heard();
+    return true;
+  };
   socket.send(new Uint8Array(300_000));
   expect(checked(9)).not.toContain("terminated");
 });

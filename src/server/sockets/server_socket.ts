@@ -364,8 +364,8 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return;
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
     // come too late, because the ping is queued behind the buffered data. A paused socket reads no pongs at
-    // all, so there a fully drained buffer is also a sign of life. A buffer that was empty at the last check proves
-    // nothing: the kernel or a proxy may just have had room for it.
+    // all, so there a fully drained buffer is also a sign of life. Otherwise, the buffer must have held data at the last
+    // check. Newer data can drain into the buffers of the kernel or a proxy even if the client is gone.
     const isEmpty = this.#raw.bufferedBytes === 0;
     const isReading = (!isEmpty && this.#wasBuffered) || this.#paused;
     if (isReading && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
