@@ -5,6 +5,12 @@ import { orFromNpm } from "./npm_package.ts";
 export type RedisModule = typeof import("redis");
 
 /**
+ * How long the DNS lookup and the TCP and TLS handshakes with Redis may take together. If the first name server
+ * is down, the system asks the second after 5 s (resolv.conf(5)).
+ */
+export const CONNECT_MS_MAX = 7_000;
+
+/**
  * Loads node-redis. Rejects with `unsupported` if it is not installed, or older than version 5. package.json allows
  * older versions, because npm would otherwise refuse to install Flotilla in an application that uses one itself.
  */
@@ -30,12 +36,14 @@ export async function loadRedis(): Promise<RedisModule> {
 export async function singleUseSocket(
   url: string,
   signal: AbortSignal,
-): Promise<{ readonly reconnectStrategy: false; readonly signal: AbortSignal }> {
+): Promise<
+  { readonly reconnectStrategy: false; readonly connectTimeout: number; readonly signal: AbortSignal }
+> {
   const { protocol, hostname, port } = new URL(url);
   const prepared = protocol === "rediss:"
     ? await (await import("./tls_node.ts")).prepareTls(hostname, Number(port || 6_379), signal)
     : {};
-  return { reconnectStrategy: false, signal, ...prepared };
+  return { reconnectStrategy: false, connectTimeout: CONNECT_MS_MAX, signal, ...prepared };
 }
 
 /**

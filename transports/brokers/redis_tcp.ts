@@ -6,11 +6,6 @@ import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
 import { loadRedis, singleUseSocket } from "../../src/lib/redis.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
 
-/**
- * How long node-redis may take for the DNS lookup and the TCP and TLS handshakes together. If the first name server is
- * down, the system asks the second after 5 s (resolv.conf(5)).
- */
-const CONNECT_MS_MAX = 7_000;
 /** How often the node checks whether Redis has become a replica. */
 const ROLE_CHECK_MS = 2_000;
 
@@ -32,7 +27,7 @@ export async function openRedisTcp(
       RESP: 2,
       disableOfflineQueue: true,
       disableClientInfo: true,
-      socket: { ...await singleUseSocket(url, signal), connectTimeout: CONNECT_MS_MAX },
+      socket: await singleUseSocket(url, signal),
     });
   const [publisher, subscriber] = await Promise.all([client(), client()]);
   /**

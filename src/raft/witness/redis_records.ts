@@ -8,13 +8,12 @@ import { derivedNameKey } from "../../lib/derived_bits.ts";
 import { awaitDns } from "../../lib/dns.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { loadRedis, type RedisModule, singleUseSocket } from "../../lib/redis.ts";
+import { CONNECT_MS_MAX, loadRedis, type RedisModule, singleUseSocket } from "../../lib/redis.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Records } from "./records.ts";
 
 /** After this many ms without an answer, a command fails and its connection is closed. */
 const COMMAND_MS_MAX = 2_000;
-const CONNECT_MS_MAX = 5_000;
 const RECONNECT_MS_MIN = 50;
 const RECONNECT_MS_MAX = 2_000;
 /** The minimum time between two logged failures. The first failure after a reconnect is always logged. */

@@ -125,6 +125,24 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     START_MS,
   );
 
+  test(
+    "the witness's Redis may take 6 seconds to connect, as it does if the first name server is down",
+    async () => {
+      const [clock, warnings] = [new SimClock(), [] as string[]];
+      redis.server.pause();
+      const records = recordsAt(redis.url, "test", warnings, clock);
+      await clock.advance(6_000);
+      redis.server.resume();
+      try {
+        expect(warnings).toEqual([]);
+        expect(await insist(() => records.create(CLUSTER, 11, "1 0 0 0"))).toBe(true);
+      } finally {
+        records.close();
+      }
+    },
+    START_MS,
+  );
+
   test("if Redis answers reads but refuses writes, the failure is logged once a minute", async () => {
     const warnings: string[] = [];
     const clock = new SimClock();
