@@ -119,6 +119,9 @@ export interface ListenOptions {
    * The ping may wait behind a slow download. So a client without the SDK that receives much data on a slow
    * network should send a message now and then. With `Deno.serve`, an SDK client may be silent 1.4 times as long.
    * On Bun, a client that stops reading during a download may be silent 1.7 times as long.
+   *
+   * A client that keeps getting messages above 256 KiB may count as alive until the buffers of the operating system
+   * and of any proxy are full. That can take minutes.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */

@@ -268,46 +268,32 @@ test("announcements without a message count towards messagesPerSecond", async ()
 test("a client that has read all but a few bytes of a long burst counts as alive", () => {
   const { socket, raw, checked } = sdkSocket();
   socket.send(new Uint8Array(200_000));
-  Object.assign(raw, { bufferedBytes: 200_000 });
   checked(9);
   Object.assign(raw, { bufferedBytes: 100 });
   socket.drained();
   expect(checked(9)).not.toContain("terminated");
 });
 
-test("a silent client is terminated even if a long message has just drained into the kernel's buffer", () => {
-  const { socket, raw, checked } = sdkSocket();
-  checked(9);
-  socket.send(new Uint8Array(300_000));
-  // The fragments of the message leave the buffer one after the other.
-  for (const bufferedBytes of [40_000, 0]) {
-    Object.assign(raw, { bufferedBytes });
-    socket.drained();
-  }
-  expect(checked(1)).toContain("terminated");
-});
-
-test("a client that answers pings has the whole heartbeat timeout to read a long message", () => {
-  const { socket, raw, checked } = sdkSocket();
-  checked(3);
-  // Pings that are sent after the message wait behind it, and get no answer in this test.
-  let isSending = false;
-  raw.send = () => isSending = true;
-  raw.ping = () => {
-    if (!isSending) socket.heard();
-    return true;
-  };
-  socket.send(new Uint8Array(300_000));
-  expect(checked(9)).not.toContain("terminated");
-});
-
-test("a burst of long messages causes only one ping", () => {
+// Pongs would pile up behind a client's upload. And a pong that arrives after the process has ended resets the
+// connection, so the client would lose the rest of the message.
+test("a long message causes no ping", () => {
   const { socket, raw, checked } = sdkSocket();
   let pings = 0;
   raw.ping = () => ++pings > 0;
   checked(1);
-  for (let message = 0; message < 3; message++) socket.send(new Uint8Array(300_000));
-  expect(pings).toBe(1);
+  socket.send(new Uint8Array(300_000));
+  expect(pings).toBe(0);
+});
+
+test("a slow client counts as alive while the fragments of a long message leave the buffer", () => {
+  const { socket, raw, checked } = sdkSocket();
+  checked(9);
+  socket.send(new Uint8Array(300_000));
+  for (const bufferedBytes of [40_000, 0]) {
+    Object.assign(raw, { bufferedBytes });
+    socket.drained();
+  }
+  expect(checked(9)).not.toContain("terminated");
 });
 
 test("the server sends no pongs to a silent SDK client", () => {

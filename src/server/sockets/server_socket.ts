@@ -1,4 +1,4 @@
-import { isLong, LONG_BYTES } from "../../client_protocol.ts";
+import { isLong } from "../../client_protocol.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { ABNORMAL, CLOSE } from "../../lib/close_codes.ts";
 import { cutReason, sendableCode } from "../../lib/close_frame.ts";
@@ -121,10 +121,6 @@ export class ServerSocket implements Socket {
   #bufferedPongs = 0;
   /** About how many bytes were sent since the send buffer was last seen empty. */
   #downloadBytes = 0;
-  /** Whether the send buffer held data at the last check. */
-  #wasBuffered = false;
-  /** Whether `#pingAhead()` may send a ping before the next check. */
-  #mayPingAhead = false;
   #paused = false;
   /** Whether the socket was paused at any time since the last check. */
   #wasPaused = false;
@@ -178,22 +174,11 @@ export class ServerSocket implements Socket {
     this.#checksSinceSend = 0;
     this.#downloadBytes += data.length;
     try {
-      if (data.length > LONG_BYTES) this.#pingAhead();
       return this.#raw.send(data);
     } catch (thrown) {
       this.#refused(thrown);
       return false;
     }
-  }
-
-  /**
-   * Pings a client before a long message, at most once per check. A later ping would wait behind the message. The pong
-   * to this one gives the client the whole timeout to read it.
-   */
-  #pingAhead(): void {
-    if (!this.#mayPingAhead) return;
-    this.#mayPingAhead = false;
-    this.#raw.ping();
   }
 
   /** Does not use `Pace.unhandledMemory`, because clients that never read could keep that budget full. */
@@ -364,11 +349,9 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return;
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
     // come too late, because the ping is queued behind the buffered data. A paused socket reads no pongs at
-    // all, so there a fully drained buffer is also a sign of life. Otherwise, the buffer must have held data at the last
-    // check. Newer data can drain into the buffers of the kernel or a proxy even if the client is gone.
+    // all, so there a fully drained buffer is also a sign of life.
     const isEmpty = this.#raw.bufferedBytes === 0;
-    const isReading = (!isEmpty && this.#wasBuffered) || this.#paused;
-    if (isReading && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
+    if ((!isEmpty || this.#paused) && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
     if (isEmpty) this.#bufferedPongs = this.#downloadBytes = 0;
     this.#handle((events) => events.drain?.());
   }
@@ -404,9 +387,6 @@ export class ServerSocket implements Socket {
     if (this.#state !== "open") return;
     // The handlers of other clients may have caught up, while this client's handlers wait for more of its data.
     if (this.#paused) this.#pauseOrResume();
-    this.#wasBuffered = this.#raw.bufferedBytes > 0;
-    // Only clients have a `#pace`. Other nodes need no such ping, because links have their own heartbeats.
-    this.#mayPingAhead = this.#pace !== undefined;
     this.#silentChecks++;
     this.#checksSinceSend++;
     // The client's pings go unanswered while reading is paused, and while they wait behind a slow upload. Send a
