@@ -17,6 +17,14 @@ const RENEW_BEFORE_MS = 60_000;
  * about to reconnect with fresh credentials.
  */
 const NEARLY_EXPIRED_MS = 5_000;
+/**
+ * The server stops asking for new credentials this many ms before the expiry. If many credentials expire together,
+ * further calls to `authenticate` would delay the clients' reconnects. The value leaves room for one request in the
+ * last 5 seconds, because keycloak-js refreshes a token only then.
+ */
+const QUIET_MS = 2_500;
+/** For short-lived credentials, this share of their lifetime replaces `QUIET_MS`. */
+const QUIET_SHARE = 0.1;
 /** An `expiresAt` that is computed from a session's remaining time may differ by this many ms in each call. */
 const EXPIRY_JITTER_MS = 1_000;
 /** The shortest interval between two requests for new credentials, in ms. */
@@ -25,7 +33,7 @@ const RENEW_MS_MIN = 20;
 const CLOCK_CHECK_MS = 60_000;
 /**
  * The maximum number of renewals that a client can save up. The client may renew its credentials once per
- * request from the server, which sends about 12 requests before the credentials expire.
+ * request from the server, which sends up to 5 requests before the credentials expire.
  *
  * Each renewal restarts the `authorize` checks, so a client with unlimited renewals could keep postponing a
  * refusal.
@@ -69,8 +77,8 @@ export class Expiry implements SocketEvents {
   #expiresAt: number;
   /** The `wallTime()` at which the current credentials were accepted. */
   #acceptedAt: number;
-  /** The query of the latest renewal, if that renewal did not change the expiry. */
-  #futileQuery: string | undefined;
+  /** The longest lifetime of this client's credentials so far, in ms. */
+  #lifetimeMs = 0;
   #timer: Timer | undefined;
   /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
   #unanswered = 0;
@@ -129,7 +137,10 @@ export class Expiry implements SocketEvents {
     const now = this.#serving.clock.wallTime();
     const leftMs = this.#expiresAt - now;
     const untilRenewalMs = Math.max(leftMs - RENEW_BEFORE_MS, leftMs / 2);
-    const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
+    this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
+    const quietMs = Math.min(QUIET_MS, QUIET_SHARE * this.#lifetimeMs);
+    const mayRenew = this.#authorization.identify !== undefined &&
+      untilRenewalMs >= Math.max(quietMs, RENEW_MS_MIN);
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
       if (this.#serving.clock.wallTime() >= this.#expiresAt) {
         this.#serving.countRejection("unauthorized");
@@ -157,9 +168,6 @@ export class Expiry implements SocketEvents {
    */
   async #renew(queryText: string): Promise<void> {
     const { identity, url, headers, identify } = this.#authorization;
-    // Skips `authenticate` for a repeated query. If many credentials expire together, needless calls would delay
-    // the clients' reconnects.
-    if (queryText === this.#futileQuery && this.#isNearlyExpired()) return;
     if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
     // `identify` would reject such a query too, but only after the slow parsing below.
     if (refusalOfUrl(`?${queryText}`) !== undefined) return;
@@ -180,9 +188,7 @@ export class Expiry implements SocketEvents {
     if (admission.identity.connectionId !== identity.connectionId) return;
     if (admission.identity.userId !== identity.userId) return;
     const { expiresAt = Infinity } = admission.identity;
-    const isFutile = this.#isSameExpiry(expiresAt);
-    this.#futileQuery = isFutile ? queryText : undefined;
-    if (isFutile && this.#isNearlyExpired()) return;
+    if (this.#isNearlyExpired() && this.#isSameExpiry(expiresAt)) return;
     this.#lastAccepted = number;
     this.#acceptedAt = this.#serving.clock.wallTime();
     this.#expiresAt = expiresAt;

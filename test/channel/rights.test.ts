@@ -474,7 +474,7 @@ describe("new credentials", () => {
   async function acceptedRenewals(
     lifetimeMs: number,
     gainMs: (leftMs: number) => number,
-    query = (leftMs: number) => ({ token: `${leftMs}` }),
+    query: (leftMs: number) => Record<string, string> = () => ({ token: "unchanged" }),
   ): Promise<number[]> {
     const clock = new SimClock();
     const sink = Object.assign(new FakeSink(clock), {
@@ -510,13 +510,14 @@ describe("new credentials", () => {
     expect(await acceptedRenewals(16_000, (leftMs) => leftMs < 5_000 ? 999 : 0)).toEqual([8_000]);
   });
 
-  test("in the last 5 seconds, a node does not authenticate unchanged credentials again", async () => {
+  test("in the last 5 seconds, a node authenticates a client only once, even if its query keeps changing", async () => {
     const calls: number[] = [];
-    await acceptedRenewals(120_000, (leftMs) => (calls.push(leftMs), 0), () => ({ token: "cached" }));
-    expect(calls).toEqual([60_000, 30_000, 15_000, 7_500]);
+    const query = (leftMs: number) => ({ nonce: `${leftMs}` });
+    await acceptedRenewals(120_000, (leftMs) => (calls.push(leftMs), 0), query);
+    expect(calls).toEqual([60_000, 30_000, 15_000, 7_500, 3_750]);
   });
 
-  test("a client can renew credentials that are refreshed only in their last 5 seconds", async () => {
+  test("a client can renew a session that is extended only in its last 5 seconds, even with the same token", async () => {
     const accepted = await acceptedRenewals(120_000, (leftMs) => leftMs < 5_000 ? 120_000 : 0);
     expect(accepted.at(-1)).toBe(3_750);
   });
