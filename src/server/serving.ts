@@ -152,9 +152,9 @@ export interface Identity {
    *
    * The server asks for new credentials at most a minute before the expiry. They wait behind the client's
    * earlier messages, so a throttled client may still be closed, and then loses its unread messages. If the new
-   * credentials do not extend the expiry, the server asks again, about a dozen times in all. After each renewal, it
-   * checks all of the client's subscriptions again. In the last 5 seconds, it ignores renewals that do not change the
-   * expiry.
+   * credentials do not extend the expiry, the server asks again, up to five times in all. So refresh credentials
+   * at least 5 seconds before they expire. After each renewal, the server checks all of the client's subscriptions
+   * again. In the last 5 seconds, it ignores renewals that do not change the expiry.
    *
    * `acceptor()` has no `authenticate` and cannot renew credentials. There, the SDK reconnects instead.
    */
@@ -202,6 +202,8 @@ export interface RouteOptions {
    * Decides whether a client may subscribe to a channel, publish in it, or list its members. Returns true or
    * false. To allow `subscribe`, it can also return `{ info }`, which other clients see as the member's info.
    * The client is refused if the function returns anything else, throws, or takes more than 10 s.
+   *
+   * Identify the client only by `identity`. An `AsyncLocalStorage` may hold another client's context here.
    *
    * The server caches granted permissions until the client renews its credentials, or until
    * `channel.remove()` removes the client from the channel. After a renewal, the client's subscriptions are
