@@ -163,7 +163,7 @@ describe("a server of node:http", () => {
     expect(sink.bufferedBytes).toBeGreaterThan(1_000_000);
   });
 
-  test("attach() does not keep pinging a slow client whose pongs wait behind an upload", async () => {
+  test("attach() does not ping a slow client to learn that its buffer is empty", async () => {
     const client = await rawClient(await attached());
     const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
     for (let round = 0; round < 4; round++) {
@@ -171,7 +171,7 @@ describe("a server of node:http", () => {
     }
     sink.close(4000, "");
     await until("the client has read everything", () => client.closeFrame() !== undefined);
-    expect(client.pings).toBeLessThanOrEqual(1);
+    expect(client.pings).toBe(0);
   }, 30_000);
 
   test.each(

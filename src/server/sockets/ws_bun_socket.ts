@@ -18,7 +18,6 @@ export class BunWsSocket extends WsSocket {
   /** The messages to send in one system call at the end of this turn of the event loop. */
   readonly #held: (string | Bytes)[] = [];
   #heldBytes = 0;
-  #awaitsPong = false;
 
   override get bufferedBytes(): number {
     // Bun reports an empty buffer for a closing socket, even if bytes are unsent.
@@ -36,12 +35,10 @@ export class BunWsSocket extends WsSocket {
     this.#native?.cork(sendHeld);
     if (webSocket.bufferedAmount === 0) return;
     // Bun calls `written` for corked messages even if the kernel has not taken them, and has no drain event.
-    // The callback of a ping behind these messages tells when the buffer is empty.
-    // While a ping is unanswered, a pong takes its place, because a pong needs no answer (RFC 6455, 5.5.3).
-    // A client of the ws package disconnects if more than 60 of its answers wait behind an upload.
-    if (this.#awaitsPong) webSocket.pong(undefined, false, this.drained);
-    else webSocket.ping(undefined, false, this.drained);
-    this.#awaitsPong = true;
+    // The callback of a pong behind these messages tells when the buffer is empty.
+    // Unlike a ping, a pong needs no answer (RFC 6455, 5.5.3). An answer could wait behind the client's upload.
+    // A client on Deno stops reading meanwhile, and the ws package disconnects if more than 60 answers wait.
+    webSocket.pong(undefined, false, this.drained);
   }
 
   protected override write(data: string | Bytes): void {
@@ -56,7 +53,7 @@ export class BunWsSocket extends WsSocket {
     const count = (data: Buffer): void => socket.arrived(1, data.length);
     const heard = (): void => socket.heard();
     this.webSocket.on("message", count).on("ping", count).on("pong", count);
-    this.webSocket.on("ping", () => socket.pinged()).on("pong", () => this.#awaitsPong = false);
+    this.webSocket.on("ping", () => socket.pinged());
     this.webSocket.on("ping", heard).on("pong", heard);
   }
 }
