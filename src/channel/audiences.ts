@@ -94,6 +94,8 @@ export class Audiences {
       (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
+    // A peer's `join` listener may publish at once, so the peer must already know the member's subscription.
+    this.#memberReplication.follows = this.#replication;
     const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {

@@ -43,6 +43,8 @@ interface Confirmation {
  */
 export class Replication {
   readonly stats: ReplicationStats;
+  /** Another table, whose changes are sent before the changes of this one. */
+  follows: Replication | undefined;
   readonly #port: number;
   readonly #claims: Claims;
   readonly #clock: Clock;
@@ -204,6 +206,7 @@ export class Replication {
    * later.
    */
   flush(): void {
+    this.follows?.flush();
     const { log } = this.#claims;
     log.seal();
     const latest = this.#confirmations.at(this.#confirmations.size - 1);

@@ -941,6 +941,30 @@ describe("members", () => {
     expect(await sim.settle(room.members())).toMatchObject([{ connectionId: "lost" }]);
   });
 
+  test("in a wave of joins, a `join` listener on another node can publish to each new member", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    const ids = Array.from({ length: 200 }, (_, index) => `${index}`);
+    const sinks = ids.map((id) => a.connect(id));
+    a.connect("host");
+    await sim.settle(a.cluster.channel("room:lobby").add("host"));
+    for (const id of ids) {
+      const room = b.cluster.channel(`room:${id}`);
+      room.on("join", () => void room.publish("welcome"));
+    }
+    await sim.clock.advance(100);
+    // The first join changes only the member table. With `info`, the members fill several packets.
+    const info = "x".repeat(900);
+    sim.hub.setFaults({ bytesPerSecond: 10_000_000 });
+    const joins = [
+      a.cluster.channel("room:lobby").add("0"),
+      ...ids.map((id) => a.cluster.channel(`room:${id}`).add(id, { info })),
+    ];
+    await sim.settle(Promise.all(joins));
+    await sim.clock.advance(100);
+    expect(sinks.filter(({ received }) => received.length === 1)).toHaveLength(ids.length);
+  });
+
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;
