@@ -18,13 +18,12 @@ const RENEW_BEFORE_MS = 60_000;
  */
 const NEARLY_EXPIRED_MS = 5_000;
 /**
- * The server stops asking for new credentials this many ms before the expiry. If many credentials expire together,
- * further calls to `authenticate` would delay the clients' reconnects. The value leaves room for one request in the
- * last 5 seconds, because keycloak-js refreshes a token only then.
+ * The server's last request for new credentials comes this many ms before the expiry. keycloak-js refreshes a token
+ * only in its last 5 seconds. If many credentials expire together, further requests would delay the clients' reconnects.
  */
-const QUIET_MS = 2_500;
-/** For short-lived credentials, this share of their lifetime replaces `QUIET_MS`. */
-const QUIET_SHARE = 0.1;
+const LAST_REQUEST_MS = 3_500;
+/** For short-lived credentials, this share of their lifetime replaces `LAST_REQUEST_MS`. */
+const LAST_REQUEST_SHARE = 0.1;
 /** An `expiresAt` that is computed from a session's remaining time may differ by this many ms in each call. */
 const EXPIRY_JITTER_MS = 1_000;
 /** The shortest interval between two requests for new credentials, in ms. */
@@ -136,11 +135,11 @@ export class Expiry implements SocketEvents {
   #wait(): void {
     const now = this.#serving.clock.wallTime();
     const leftMs = this.#expiresAt - now;
-    const untilRenewalMs = Math.max(leftMs - RENEW_BEFORE_MS, leftMs / 2);
     this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
-    const quietMs = Math.min(QUIET_MS, QUIET_SHARE * this.#lifetimeMs);
-    const mayRenew = this.#authorization.identify !== undefined &&
-      untilRenewalMs >= Math.max(quietMs, RENEW_MS_MIN);
+    const lastRequestMs = Math.min(LAST_REQUEST_MS, LAST_REQUEST_SHARE * this.#lifetimeMs);
+    const halfwayMs = Math.min(leftMs / 2, RENEW_BEFORE_MS);
+    const untilRenewalMs = leftMs - (halfwayMs < 2 * lastRequestMs ? lastRequestMs : halfwayMs);
+    const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
       if (this.#serving.clock.wallTime() >= this.#expiresAt) {
         this.#serving.countRejection("unauthorized");

@@ -514,12 +514,20 @@ describe("new credentials", () => {
     const calls: number[] = [];
     const query = (leftMs: number) => ({ nonce: `${leftMs}` });
     await acceptedRenewals(120_000, (leftMs) => (calls.push(leftMs), 0), query);
-    expect(calls).toEqual([60_000, 30_000, 15_000, 7_500, 3_750]);
+    expect(calls).toEqual([60_000, 30_000, 15_000, 7_500, 3_500]);
   });
 
   test("a client can renew a session that is extended only in its last 5 seconds, even with the same token", async () => {
     const accepted = await acceptedRenewals(120_000, (leftMs) => leftMs < 5_000 ? 120_000 : 0);
-    expect(accepted.at(-1)).toBe(3_750);
+    expect(accepted.at(-1)).toBe(3_500);
+  });
+
+  // An expiry that is known only in whole seconds may be up to a second later than the node thinks.
+  test("the last request for credentials comes 3.5 seconds before the expiry, whatever their lifetime", async () => {
+    for (const lifetimeMs of [35_000, 39_900, 40_000, 56_000, 79_000]) {
+      const accepted = await acceptedRenewals(lifetimeMs, (leftMs) => leftMs < 4_000 ? 120_000 : 0);
+      expect(accepted.at(-1)).toBe(3_500);
+    }
   });
 
   test("a client can renew credentials that last less than a second", async () => {
