@@ -38,7 +38,7 @@ export interface ClusterEvents extends RaftEvents {
   nodeup: { nodeId: string; incarnation: string };
   /**
    * Another node has left or cannot be reached. This node has already removed the other node's connections
-   * from its directory.
+   * from its directory. When this node itself stops, it emits the event for each peer, with the reason `stopping`.
    */
   nodedown: { nodeId: string; incarnation: string; reason: DownReason };
   /** A connection of this node was registered. */
