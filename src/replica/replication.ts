@@ -43,7 +43,7 @@ interface Confirmation {
  */
 export class Replication {
   readonly stats: ReplicationStats;
-  /** Another table, whose changes are sent before the changes of this one. */
+  /** If set, `flush()` first flushes that table, so its changes arrive first unless the lane is congested. */
   follows: Replication | undefined;
   readonly #port: number;
   readonly #claims: Claims;

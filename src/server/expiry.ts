@@ -22,7 +22,7 @@ const NEARLY_EXPIRED_MS = 5_000;
  * only in its last 5 seconds. If many credentials expire together, further requests would delay the clients' reconnects.
  */
 const LAST_REQUEST_MS = 3_500;
-/** For short-lived credentials, this share of their lifetime replaces `LAST_REQUEST_MS`. */
+/** For short-lived credentials, the last request comes when this fraction of their lifetime is left. */
 const LAST_REQUEST_SHARE = 0.1;
 /** An `expiresAt` that is computed from a session's remaining time may differ by this many ms in each call. */
 const EXPIRY_JITTER_MS = 1_000;
@@ -138,6 +138,7 @@ export class Expiry implements SocketEvents {
     this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
     const lastRequestMs = Math.min(LAST_REQUEST_MS, LAST_REQUEST_SHARE * this.#lifetimeMs);
     const halfwayMs = Math.min(leftMs / 2, RENEW_BEFORE_MS);
+    // Skips a request that would come shortly before the last one.
     const untilRenewalMs = leftMs - (halfwayMs < 2 * lastRequestMs ? lastRequestMs : halfwayMs);
     const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {

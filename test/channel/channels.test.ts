@@ -941,7 +941,7 @@ describe("members", () => {
     expect(await sim.settle(room.members())).toMatchObject([{ connectionId: "lost" }]);
   });
 
-  test("in a wave of joins, a `join` listener on another node can publish to each new member", async () => {
+  test("when many clients join at once, a publication from another node's `join` listener reaches each of them", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const ids = Array.from({ length: 200 }, (_, index) => `${index}`);

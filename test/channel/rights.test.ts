@@ -522,8 +522,8 @@ describe("new credentials", () => {
     expect(accepted.at(-1)).toBe(3_500);
   });
 
-  // An expiry that is known only in whole seconds may be up to a second later than the node thinks.
-  test("the last request for credentials comes 3.5 seconds before the expiry, whatever their lifetime", async () => {
+  // If `authenticate` rounds the expiry to seconds, the request must still come within the token's last 5 seconds.
+  test("for credentials that last 35 seconds or more, the last renewal request comes 3.5 seconds before the expiry", async () => {
     for (const lifetimeMs of [35_000, 39_900, 40_000, 56_000, 79_000]) {
       const accepted = await acceptedRenewals(lifetimeMs, (leftMs) => leftMs < 4_000 ? 120_000 : 0);
       expect(accepted.at(-1)).toBe(3_500);

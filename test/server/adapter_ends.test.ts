@@ -274,9 +274,9 @@ test("a client that has read all but a few bytes of a long burst counts as alive
   expect(checked(9)).not.toContain("terminated");
 });
 
-// Pongs would pile up behind a client's upload. And a pong that arrives after the process has ended resets the
-// connection, so the client would lose the rest of the message.
-test("a long message causes no ping", () => {
+// The client's pongs would pile up behind its upload. Also, if a pong arrives after the server has exited, the kernel
+// resets the connection and discards the rest of the message.
+test("the server does not ping a client before a long message", () => {
   const { socket, raw, checked } = sdkSocket();
   let pings = 0;
   raw.ping = () => ++pings > 0;

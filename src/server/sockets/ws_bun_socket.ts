@@ -35,9 +35,9 @@ export class BunWsSocket extends WsSocket {
     this.#native?.cork(sendHeld);
     if (webSocket.bufferedAmount === 0) return;
     // Bun calls `written` for corked messages even if the kernel has not taken them, and has no drain event.
-    // The callback of a pong behind these messages tells when the buffer is empty.
-    // Unlike a ping, a pong needs no answer (RFC 6455, 5.5.3). An answer could wait behind the client's upload.
-    // A client on Deno stops reading meanwhile, and the ws package disconnects if more than 60 answers wait.
+    // So this method queues a pong after the messages. Its callback runs when the buffer is empty.
+    // Unlike a ping, a pong needs no reply (RFC 6455, 5.5.3). A reply could be stuck behind the client's upload.
+    // Deno stops reading until its reply is sent, and the ws package disconnects if more than 60 replies are stuck.
     webSocket.pong(undefined, false, this.drained);
   }
 
