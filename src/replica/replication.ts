@@ -43,7 +43,7 @@ interface Confirmation {
  */
 export class Replication {
   readonly stats: ReplicationStats;
-  /** If set, `flush()` first flushes that table, so its changes arrive first unless the lane is congested. */
+  /** A table that is flushed before this one. Its changes reach the peers first, unless the lane is congested. */
   follows: Replication | undefined;
   readonly #port: number;
   readonly #claims: Claims;

@@ -953,7 +953,8 @@ describe("members", () => {
       room.on("join", () => void room.publish("welcome"));
     }
     await sim.clock.advance(100);
-    // The first join changes only the member table. With `info`, the members fill several packets.
+    // The lobby already has a subscriber on node a, so the first join changes only the member table.
+    // The long `info` spreads the members over several packets.
     const info = "x".repeat(900);
     sim.hub.setFaults({ bytesPerSecond: 10_000_000 });
     const joins = [

@@ -510,14 +510,14 @@ describe("new credentials", () => {
     expect(await acceptedRenewals(16_000, (leftMs) => leftMs < 5_000 ? 999 : 0)).toEqual([8_000]);
   });
 
-  test("in the last 5 seconds, a node authenticates a client only once, even if its query keeps changing", async () => {
+  test("a node authenticates a client only once in the 5 seconds before the expiry, even if its query keeps changing", async () => {
     const calls: number[] = [];
     const query = (leftMs: number) => ({ nonce: `${leftMs}` });
     await acceptedRenewals(120_000, (leftMs) => (calls.push(leftMs), 0), query);
     expect(calls).toEqual([60_000, 30_000, 15_000, 7_500, 3_500]);
   });
 
-  test("a client can renew a session that is extended only in its last 5 seconds, even with the same token", async () => {
+  test("a client can renew a session that is extended less than 5 seconds before the expiry, even with the same token", async () => {
     const accepted = await acceptedRenewals(120_000, (leftMs) => leftMs < 5_000 ? 120_000 : 0);
     expect(accepted.at(-1)).toBe(3_500);
   });

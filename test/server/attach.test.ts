@@ -163,16 +163,20 @@ describe("a server of node:http", () => {
     expect(sink.bufferedBytes).toBeGreaterThan(1_000_000);
   });
 
-  test("attach() does not ping a slow client to learn that its buffer is empty", async () => {
-    const client = await rawClient(await attached());
-    const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
-    for (let round = 0; round < 4; round++) {
-      await fillAndDrain(client, sink);
-    }
-    sink.close(4000, "");
-    await until("the client has read everything", () => client.closeFrame() !== undefined);
-    expect(client.pings).toBe(0);
-  }, 30_000);
+  test(
+    "attach() detects that a slow client's send buffer has drained, without pinging the client",
+    async () => {
+      const client = await rawClient(await attached());
+      const sink = cluster.connections.get("alice")?.sink as ConnectionSink;
+      for (let round = 0; round < 4; round++) {
+        await fillAndDrain(client, sink);
+      }
+      sink.close(4000, "");
+      await until("the client has read everything", () => client.closeFrame() !== undefined);
+      expect(client.pings).toBe(0);
+    },
+    30_000,
+  );
 
   test.each(
     [

@@ -348,8 +348,8 @@ export class ServerSocket implements Socket {
   drained(): void {
     if (this.#state !== "open") return;
     // The runtime has sent part of the buffer, so the client is reading and counts as alive. Its pong could
-    // come too late, because the ping is queued behind the buffered data. A paused socket reads no pongs at
-    // all, so there a fully drained buffer is also a sign of life.
+    // come too late, because the ping is queued behind the buffered data. While the socket is paused, no
+    // pong can be read, so a buffer that has become empty also counts as a sign of life.
     const isEmpty = this.#raw.bufferedBytes === 0;
     if ((!isEmpty || this.#paused) && this.#downloadBytes >= DOWNLOAD_BYTES_MIN) this.#silentChecks = 0;
     if (isEmpty) this.#bufferedPongs = this.#downloadBytes = 0;

@@ -37,7 +37,7 @@ export class BunWsSocket extends WsSocket {
     // Bun calls `written` for corked messages even if the kernel has not taken them, and has no drain event.
     // So this method queues a pong after the messages. Its callback runs when the buffer is empty.
     // Unlike a ping, a pong needs no reply (RFC 6455, 5.5.3). A reply could be stuck behind the client's upload.
-    // Deno stops reading until its reply is sent, and the ws package disconnects if more than 60 replies are stuck.
+    // A Deno client would then stop reading, and a client of the ws package disconnects after 60 stuck replies.
     webSocket.pong(undefined, false, this.drained);
   }
 
