@@ -966,6 +966,29 @@ describe("members", () => {
     expect(sinks.filter(({ received }) => received.length === 1)).toHaveLength(ids.length);
   });
 
+  test("on a congested link, a publication from another node's `join` listener still reaches the member", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    const ids = Array.from({ length: 500 }, (_, index) => `${index}`);
+    const sinks = ids.map((id) => a.connect(id));
+    for (const id of ids) {
+      const room = b.cluster.channel(`room:${id}`);
+      room.on("join", () => void room.publish("welcome"));
+    }
+    await sim.clock.advance(100);
+    sim.hub.setFaults({ latencyMs: 20, bytesPerSecond: 2_000_000 });
+    // Each connection also joins ten channels without presence, whose names take 1 MB in all.
+    const joins = ids.flatMap((id) =>
+      [
+        ...Array.from({ length: 10 }, (_, index) => `${id}:${index}:`.padEnd(200, "x")),
+        `room:${id}`,
+      ].map((name) => a.cluster.channel(name).add(id))
+    );
+    await sim.settle(Promise.all(joins));
+    await sim.clock.advance(1_000);
+    expect(sinks.filter(({ received }) => received.length === 1)).toHaveLength(ids.length);
+  });
+
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b, c } = it;

@@ -80,6 +80,43 @@ test("three tables with a backlog take turns on a congested lane", async () => {
   }
 });
 
+test("a table keeps up with the table that it follows, even if that table always has a backlog", async () => {
+  const clock = new SimClock();
+  let [pendingBytes, totalBytes] = [0, 0];
+  const sent = [0, 0];
+  const session: Session = {
+    ...sessionWith("b"),
+    pendingBytes: () => pendingBytes,
+    totalBytes: () => totalBytes,
+    send(_lane, port, bytes) {
+      pendingBytes += bytes.byteLength;
+      totalBytes += bytes.byteLength;
+      const frame = decodeFrame(bytes);
+      if (frame.kind === "changes") sent[port] = frame.first + frame.changes.length - 1;
+      return "sent";
+    },
+  };
+  const table = (port: number): [Claims, Replication] => {
+    const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+    const replication = new Replication(port, claims, clock, silentLogger);
+    replication.up(session);
+    return [claims, replication];
+  };
+  const [[subscriptions, first], [members, second]] = [table(0), table(1)];
+  second.follows = first;
+  // Each round adds 450 subscriptions and one member. The lane carries about 380 subscriptions per round.
+  for (let round = 0; round < 20; round++) {
+    for (let count = 0; count < 450; count++) subscriptions.put(`${round}:${count}`, 1, "x".repeat(1_000));
+    members.put(`${round}`, 1);
+    pendingBytes = 0;
+    await clock.advance(10);
+    const [subscriptionsSent = 0, membersSent = 0] = sent;
+    expect(subscriptionsSent).toBeLessThan(subscriptions.log.number);
+    expect(membersSent).toBeLessThanOrEqual(subscriptionsSent / 450);
+  }
+  expect(sent[1]).toBeGreaterThan(10);
+});
+
 test.each([24, 48])("a snapshot ends while another table changes by %i KB a millisecond", async (count) => {
   const clock = new SimClock();
   let [pendingBytes, totalBytes, sentAt, hasEnded] = [0, 0, 0, false];
