@@ -94,8 +94,6 @@ export class Audiences {
       (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
-    // A peer's `join` listener may publish at once, so the peer must already know the member's subscription.
-    this.#memberReplication.follows = this.#replication;
     const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
@@ -195,7 +193,9 @@ export class Audiences {
    */
   nodesOf(audience: string): string[] {
     const nodeIds = new Set(this.knownNodesOf(audience));
-    for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.add(owner.nodeId);
+    for (const each of this.#replication.receivers()) {
+      if (each.mayLack(audience)) nodeIds.add(each.owner.nodeId);
+    }
     return [...nodeIds];
   }
 
@@ -214,7 +214,11 @@ export class Audiences {
       members: () => this.#presence.members(channel),
       count: () => this.#presence.countOf(channel),
       watchCost: () => this.#presence.watchCostOf(channel),
-      watch: (listener) => this.#presence.watch(channel, listener),
+      watch: (listener) =>
+        this.#presence.watch(channel, (event, member) => {
+          if (event === "join") this.#expectSubscriptions(channel, member);
+          listener(event, member);
+        }),
     };
   }
 
@@ -283,6 +287,18 @@ export class Audiences {
     const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
     const isKnown = this.#replication.isConfirmed(this.#subscriptions.changeOf(audience));
     return isKnown ? Promise.resolve(members) : this.#replication.confirmed().then(() => members);
+  }
+
+  /**
+   * A member can arrive before its subscriptions, because the two tables share a link. A `join` listener must
+   * still be able to publish to the channel and to the user.
+   */
+  #expectSubscriptions(channel: string, { nodeId, userId }: Member): void {
+    for (const receiver of this.#replication.receivers()) {
+      if (receiver.owner.nodeId !== nodeId) continue;
+      receiver.expect(channelAudience(channel));
+      if (userId !== null) receiver.expect(userAudience(userId));
+    }
   }
 
   /** Whether this node is still starting and has not yet received all channel members from `nodeId`. */

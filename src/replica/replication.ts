@@ -15,10 +15,6 @@ import { decodeFrame, encodeFrame, type ReplicaFrame } from "./wire.ts";
 interface ReplicationPeer {
   readonly sender: ClaimSender;
   readonly receiver: ClaimReceiver;
-  /** The changes up to this sequence number need not wait for the table that this table `follows`. */
-  released: number;
-  /** The changes up to `number` are released once the other table has sent its changes up to `after`. */
-  held: { readonly number: number; readonly after: number };
   /** The peer has confirmed this node's changes up to this sequence number. */
   confirmed: number;
   isSuspect: boolean;
@@ -47,8 +43,6 @@ interface Confirmation {
  */
 export class Replication {
   readonly stats: ReplicationStats;
-  /** Another table. A change of this table is sent only after all earlier changes of that table. */
-  follows: Replication | undefined;
   readonly #port: number;
   readonly #claims: Claims;
   readonly #clock: Clock;
@@ -153,8 +147,6 @@ export class Replication {
     this.#peers.set(session, {
       sender: new ClaimSender(session, this.#port, this.#claims, this.stats),
       receiver: new ClaimReceiver(session, this.#port, this.#claims, this.#logger, this.stats),
-      released: 0,
-      held: { number: 0, after: 0 },
       confirmed: 0,
       isSuspect: false,
       owed: new Deque(),
@@ -212,7 +204,6 @@ export class Replication {
    * later.
    */
   flush(): void {
-    this.follows?.flush();
     const { log } = this.#claims;
     log.seal();
     const latest = this.#confirmations.at(this.#confirmations.size - 1);
@@ -220,10 +211,8 @@ export class Replication {
     const toConfirm = latest?.number ?? 0;
     let behind = false;
     let sentToAll = Infinity;
-    for (const [session, peer] of this.#peers) {
-      const { sender } = peer;
-      this.#release(session, peer);
-      if (!sender.pump(peer.released)) behind = true;
+    for (const { sender } of this.#peers.values()) {
+      if (!sender.pump()) behind = true;
       // Also asks a peer that is behind, because steady changes could keep it behind for a long time.
       sender.confirm(Math.min(toConfirm, sender.number));
       sentToAll = Math.min(sentToAll, sender.number);
@@ -234,20 +223,6 @@ export class Replication {
       this.#behind = undefined;
       this.flush();
     });
-  }
-
-  /**
-   * Raises `peer.released` as far as `follows` allows. Does not wait until the other table has sent everything,
-   * because steady changes could keep that table behind for ever.
-   */
-  #release(session: Session, peer: ReplicationPeer): void {
-    const { follows } = this;
-    const { number } = this.#claims.log;
-    const after = follows === undefined ? 0 : follows.#claims.log.number;
-    const sent = follows === undefined ? 0 : follows.#peers.get(session)?.sender.number ?? 0;
-    if (sent < peer.held.after) return;
-    peer.released = sent < after ? peer.held.number : number;
-    peer.held = { number, after };
   }
 
   /** Calls `flush` in a microtask, so that the changes of this turn are sent together. */
@@ -276,8 +251,6 @@ export class Replication {
   #heartbeat(): void {
     this.flush();
     const frame = encodeFrame({ kind: "heartbeat", state: this.#claims.state });
-    for (const { sender, released } of this.#peers.values()) {
-      if (sender.pump(released)) sender.heartbeat(frame);
-    }
+    for (const { sender } of this.#peers.values()) if (sender.pump()) sender.heartbeat(frame);
   }
 }

@@ -62,17 +62,15 @@ export class ClaimSender {
 
   /**
    * Sends frames until the lane's backlog reaches its limit. Returns true if nothing is left to send, or if a
-   * send failed because the session has ended. Call `ChangeLog.seal()` first. Holds back the changes after
-   * `released`, except during a snapshot, which they would block.
+   * send failed because the session has ended. Call `ChangeLog.seal()` first.
    */
-  pump(released: number): boolean {
+  pump(): boolean {
     const { log } = this.#claims;
     const [next = this] = this.#lane.waiting;
     const pendingBytesMax = next === this ? LANE_PENDING_BYTES_MAX : OUT_OF_TURN_PENDING_BYTES_MAX;
     while (this.#lane.pendingBytes < pendingBytesMax) {
       this.#lane.waiting.delete(this);
       if (this.#number < log.number && !this.#snapshotWanted) {
-        if (this.#number >= released && this.#snapshot === undefined) return false;
         const frame = log.after(this.#number);
         this.#lane.changeBytes += frame?.bytes.byteLength ?? 0;
         if (frame === undefined) this.#snapshotWanted = true;

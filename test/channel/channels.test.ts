@@ -966,27 +966,27 @@ describe("members", () => {
     expect(sinks.filter(({ received }) => received.length === 1)).toHaveLength(ids.length);
   });
 
-  test("on a congested link, a publication from another node's `join` listener still reaches the member", async () => {
+  test("a `join` overtakes queued subscriptions, and its listener can publish to the channel and to the user", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
-    const ids = Array.from({ length: 500 }, (_, index) => `${index}`);
-    const sinks = ids.map((id) => a.connect(id));
-    for (const id of ids) {
-      const room = b.cluster.channel(`room:${id}`);
-      room.on("join", () => void room.publish("welcome"));
+    const room = b.cluster.channel("room:1");
+    const published: Promise<unknown>[] = [];
+    room.on("join", () => published.push(room.publish("welcome"), b.cluster.user("ann").publish("hello")));
+    sim.hub.setFaults({ bytesPerSecond: 500_000 });
+    // These subscriptions take 4 s to send.
+    for (let client = 0; client < 10; client++) {
+      a.connect(`${client}`);
+      for (let index = 0; index < 900; index++) {
+        void a.cluster.channel(`${client}:${index}:`.padEnd(220, "x")).add(`${client}`);
+      }
     }
-    await sim.clock.advance(100);
-    sim.hub.setFaults({ latencyMs: 20, bytesPerSecond: 2_000_000 });
-    // Each connection also joins ten channels without presence, whose names take 1 MB in all.
-    const joins = ids.flatMap((id) =>
-      [
-        ...Array.from({ length: 10 }, (_, index) => `${id}:${index}:`.padEnd(200, "x")),
-        `room:${id}`,
-      ].map((name) => a.cluster.channel(name).add(id))
-    );
-    await sim.settle(Promise.all(joins));
-    await sim.clock.advance(1_000);
-    expect(sinks.filter(({ received }) => received.length === 1)).toHaveLength(ids.length);
+    await sim.clock.advance(10);
+    const sink = a.connect("tab", undefined, { userId: "ann" });
+    const added = a.cluster.channel("room:1").add("tab");
+    await sim.clock.advance(2_000);
+    expect(published).toHaveLength(2);
+    await sim.settle(Promise.all([added, ...published]));
+    expect(sink.received).toHaveLength(2);
   });
 
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {

@@ -2,7 +2,9 @@ import { expect, test } from "bun:test";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Session } from "../../src/link/contract.ts";
 import { Claims } from "../../src/replica/claims.ts";
+import { ClaimReceiver } from "../../src/replica/receiver.ts";
 import { Replication } from "../../src/replica/replication.ts";
+import { emptyReplicationStats } from "../../src/replica/stats.ts";
 import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
@@ -30,6 +32,26 @@ test("confirmed() resolves only when every peer has either confirmed or gone dow
   await Promise.resolve();
   expect(confirmed).toBe(100);
 });
+
+test.each(["the claim", "a heartbeat", "a snapshot"])(
+  "an expected claim is forgotten once %s has arrived",
+  (cause) => {
+    const clock = new SimClock().view();
+    const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+    const receiver = new ClaimReceiver(sessionWith("b"), 1, claims, silentLogger, emptyReplicationStats());
+    const receiveEmptySnapshot = (): void => {
+      receiver.beginSnapshot(0);
+      receiver.endSnapshot(claims.state);
+    };
+    receiveEmptySnapshot();
+    receiver.expect("room:1");
+    expect([receiver.mayLack("room:1"), receiver.mayLack("room:2")]).toEqual([true, false]);
+    if (cause === "the claim") receiver.put({ id: "room:1", handle: 1, stamp: 1, value: "" });
+    else if (cause === "a heartbeat") receiver.heartbeat(claims.state);
+    else receiveEmptySnapshot();
+    expect(receiver.mayLack("room:1")).toBe(false);
+  },
+);
 
 test("a fast link carries a snapshot at 40 MB a second, so that a new node can learn a large table while it joins", async () => {
   const clock = new SimClock();
@@ -78,43 +100,6 @@ test("three tables with a backlog take turns on a congested lane", async () => {
     }
     expect([...new Set(ports)].sort()).toEqual([1, 2, 3]);
   }
-});
-
-test("a table keeps up with the table that it follows, even if that table always has a backlog", async () => {
-  const clock = new SimClock();
-  let [pendingBytes, totalBytes] = [0, 0];
-  const sent = [0, 0];
-  const session: Session = {
-    ...sessionWith("b"),
-    pendingBytes: () => pendingBytes,
-    totalBytes: () => totalBytes,
-    send(_lane, port, bytes) {
-      pendingBytes += bytes.byteLength;
-      totalBytes += bytes.byteLength;
-      const frame = decodeFrame(bytes);
-      if (frame.kind === "changes") sent[port] = frame.first + frame.changes.length - 1;
-      return "sent";
-    },
-  };
-  const table = (port: number): [Claims, Replication] => {
-    const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
-    const replication = new Replication(port, claims, clock, silentLogger);
-    replication.up(session);
-    return [claims, replication];
-  };
-  const [[subscriptions, first], [members, second]] = [table(0), table(1)];
-  second.follows = first;
-  // Each round adds 450 subscriptions and one member. The lane carries about 380 subscriptions per round.
-  for (let round = 0; round < 20; round++) {
-    for (let count = 0; count < 450; count++) subscriptions.put(`${round}:${count}`, 1, "x".repeat(1_000));
-    members.put(`${round}`, 1);
-    pendingBytes = 0;
-    await clock.advance(10);
-    const [subscriptionsSent = 0, membersSent = 0] = sent;
-    expect(subscriptionsSent).toBeLessThan(subscriptions.log.number);
-    expect(membersSent).toBeLessThanOrEqual(subscriptionsSent / 450);
-  }
-  expect(sent[1]).toBeGreaterThan(10);
 });
 
 test.each([24, 48])("a snapshot ends while another table changes by %i KB a millisecond", async (count) => {
