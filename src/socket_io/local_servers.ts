@@ -346,18 +346,27 @@ export class LocalServers<Message> {
 
   /** Releases the batch's bytes as soon as it is handled, because the next batch may arrive before any microtask. */
   *#handleBatch(data: Bytes, nodeId: string, arrivedAt: number): Generator<number, unknown[]> {
+    let heldBytes = data.byteLength + BATCH_OVERHEAD_BYTES;
+    const release = (): void => {
+      this.#backlogBudget.give(heldBytes);
+      heldBytes = 0;
+    };
     try {
-      return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId, arrivedAt);
+      return yield* this.#dispatch(decodeCbor(data) as Envelope[], nodeId, arrivedAt, release);
     } finally {
-      this.#backlogBudget.give(data.byteLength + BATCH_OVERHEAD_BYTES);
+      release();
     }
   }
 
-  /** Passes each message of a batch to its namespaces, and yields the cost. Returns the answers. */
+  /**
+   * Passes each message of a batch to its namespaces, and yields the cost. Returns the answers. Calls `onHandled`
+   * before the last `yield`, which may suspend this generator until the next turn.
+   */
   *#dispatch(
     envelopes: readonly Envelope[],
     nodeId: string,
     arrivedAt: number,
+    onHandled: () => void,
   ): Generator<number, unknown[]> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
@@ -379,6 +388,7 @@ export class LocalServers<Message> {
           errors.push(thrown);
         }
       }
+      if (envelope === envelopes.at(-1)) onHandled();
       const timeCost = (clock.now() - startedAt) / TURN_EVENTS_MS * TURN_TARGETS;
       // A message without targets takes time, too, and the backlog can hold hundreds of thousands of them.
       yield Math.max(cost, timeCost, 1);

@@ -201,6 +201,7 @@ function receiver(
 test("a node drops the events of other servers while 32 MiB of them wait for their turn", async () => {
   const receive = receiver({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
   const send = (): Promise<string> => receive("x".repeat(12_000_000));
+  void receive("uses up the turn");
   expect(await Promise.all([send(), send(), send()])).toEqual(["resolved", "resolved", "backpressure"]);
   expect(await send()).toBe("resolved");
 });
@@ -208,6 +209,7 @@ test("a node drops the events of other servers while 32 MiB of them wait for the
 test("with a raised messageBytesMax, an event of 40 MB leaves room for the next one", async () => {
   const local = { namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 };
   const receive = receiver(local, { messageBytesMax: 50_000_000 });
+  void receive("uses up the turn");
   expect(await Promise.all([receive("x".repeat(40_000_000)), receive("short")])).toEqual([
     "resolved",
     "resolved",
@@ -224,6 +226,7 @@ test("a raised messageBytesMax keeps the difference between two budgets", () => 
 test("the memory overhead of each waiting batch counts towards the limit for waiting events", async () => {
   let targets = 1_000_000;
   const receive = receiver({ namespace: "/", receive: () => undefined, countTargets: () => targets });
+  void receive("uses up the turn");
   // The long batch leaves about 50,000 bytes free. The short batches have less than 10,000 bytes in total.
   const outcomes = [receive("x".repeat(33_500_000)), ...Array.from({ length: 200 }, () => receive("short"))];
   targets = 0;
@@ -232,6 +235,12 @@ test("the memory overhead of each waiting batch counts towards the limit for wai
 
 test("events that are handled at once do not count towards the limit for waiting events", async () => {
   const receive = receiver({ namespace: "/", receive: () => undefined });
+  const send = (): Promise<string> => receive("x".repeat(17_000_000));
+  expect(await Promise.all([send(), send()])).toEqual(["resolved", "resolved"]);
+});
+
+test("a handled event does not count towards the limit for waiting events, even if it has used up the turn", async () => {
+  const receive = receiver({ namespace: "/", receive: () => undefined, countTargets: () => 1_000_000 });
   const send = (): Promise<string> => receive("x".repeat(17_000_000));
   expect(await Promise.all([send(), send()])).toEqual(["resolved", "resolved"]);
 });
