@@ -133,6 +133,9 @@ export interface Identity {
    * Channels to which the connection is subscribed as soon as it is open, by name, for example
    * `{ "room:42": { info: { name: "Ann" } } }`. These subscriptions need no permission from `authorize`, but
    * the actions `publish` and `presence` still do.
+   *
+   * Other nodes learn of the subscriptions after a short delay, usually a few milliseconds. The client may miss
+   * messages that they publish before then. To be sure that all nodes know, the client can await `subscribe()`.
    */
   readonly channels?: Readonly<Record<string, MemberOptions>>;
   /**
