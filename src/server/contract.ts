@@ -121,7 +121,8 @@ export interface ListenOptions {
    * On Bun, a client that stops reading during a download may be silent 1.7 times as long.
    *
    * A client that keeps getting messages above 256 KiB may count as alive until the buffers of the operating system
-   * and of any proxy are full. That can take minutes.
+   * and of any proxy are full. That can take minutes. On Deno with TLS, bursts of 16 KiB in total have the
+   * same effect.
    */
   readonly heartbeatTimeoutMs?: number | undefined;
   /** Serves `https:` and `wss:`. Default: no encryption. */
