@@ -94,6 +94,8 @@ export class Audiences {
       (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
+    // A peer's `join` listener may publish at once, so `nodesOf()` there must already include this node.
+    this.#memberReplication.follows = this.#replication;
     const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
     links.register(MEMBERS_PORT, {
@@ -193,8 +195,8 @@ export class Audiences {
    */
   nodesOf(audience: string): string[] {
     const nodeIds = new Set(this.knownNodesOf(audience));
-    for (const each of this.#replication.receivers()) {
-      if (each.mayLack(audience)) nodeIds.add(each.owner.nodeId);
+    for (const { synced, isBehind, owner } of this.#replication.receivers()) {
+      if (!synced || isBehind) nodeIds.add(owner.nodeId);
     }
     return [...nodeIds];
   }
@@ -214,11 +216,7 @@ export class Audiences {
       members: () => this.#presence.members(channel),
       count: () => this.#presence.countOf(channel),
       watchCost: () => this.#presence.watchCostOf(channel),
-      watch: (listener) =>
-        this.#presence.watch(channel, (event, member) => {
-          if (event === "join") this.#expectSubscriptions(channel, member);
-          listener(event, member);
-        }),
+      watch: (listener) => this.#presence.watch(channel, listener),
     };
   }
 
@@ -287,18 +285,6 @@ export class Audiences {
     const members = this.#hasPresence(audience) ? this.#memberReplication.confirmed() : undefined;
     const isKnown = this.#replication.isConfirmed(this.#subscriptions.changeOf(audience));
     return isKnown ? Promise.resolve(members) : this.#replication.confirmed().then(() => members);
-  }
-
-  /**
-   * A member can arrive before its subscriptions, because the two tables share a link. A `join` listener must
-   * still be able to publish to the channel and to the user.
-   */
-  #expectSubscriptions(channel: string, { nodeId, userId }: Member): void {
-    for (const receiver of this.#replication.receivers()) {
-      if (receiver.owner.nodeId !== nodeId) continue;
-      receiver.expect(channelAudience(channel));
-      if (userId !== null) receiver.expect(userAudience(userId));
-    }
   }
 
   /** Whether this node is still starting and has not yet received all channel members from `nodeId`. */

@@ -1,7 +1,5 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { NONE } from "../lib/id_index.ts";
 import type { Logger } from "../lib/logger.ts";
-import { NameMap } from "../lib/name_map.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";
 import { equalDigests } from "./digest.ts";
@@ -19,6 +17,8 @@ export class ClaimReceiver {
   readonly owner: Owner;
   /** Whether the latest snapshot is complete. If it is not, the table may lack claims of the peer. */
   synced = false;
+  /** Whether the peer has changes that it could not send yet, because the lane is congested. */
+  isBehind = false;
   readonly #session: Session;
   readonly #port: number;
   readonly #claims: Claims;
@@ -37,8 +37,6 @@ export class ClaimReceiver {
   #heartbeatsToIgnore = 0;
   /** The sequence number of the change that the peer has asked this node to confirm. 0 if there is none. */
   #toConfirm = 0;
-  /** The ids passed to `expect()`. A heartbeat or the end of a snapshot shows that no earlier claim is missing. */
-  #expected: NameMap<true> | undefined;
 
   constructor(session: Session, port: number, claims: Claims, logger: Logger, stats: ReplicationStats) {
     this.#session = session;
@@ -49,19 +47,8 @@ export class ClaimReceiver {
     this.owner = claims.table.open(session.nodeId);
   }
 
-  /** Records that the peer has claimed `id`, for a caller that may learn of this before the claim arrives. */
-  expect(id: string): void {
-    if (this.#claims.table.claim(this.owner, id) === NONE) (this.#expected ??= new NameMap()).set(id, true);
-  }
-
-  /** Whether the table may lack a claim of the peer on `id`. */
-  mayLack(id: string): boolean {
-    return !this.synced || this.#expected?.has(id) === true;
-  }
-
   /** Stores one of the peer's claims in the table. */
   put({ id, handle, stamp, value }: Claim): void {
-    this.#expected?.delete(id);
     this.#claims.stamps.observe(stamp);
     const change = this.#claims.table.put(this.owner, id, handle, stamp, value);
     if (change !== undefined) this.#claims.changed(change);
@@ -105,7 +92,6 @@ export class ClaimReceiver {
     if (!this.#inSnapshot) throw this.#outOfOrder("snapshot-end");
     this.#inSnapshot = false;
     this.synced = true;
-    this.#expected = undefined;
     this.#stats.snapshotsReceived++;
     this.#claims.table.settle(this.owner);
     this.#claims.sweepLater();
@@ -132,8 +118,8 @@ export class ClaimReceiver {
   }
 
   heartbeat(state: OwnerState): void {
+    this.isBehind = false;
     if (this.#inSnapshot || this.#requested) return;
-    this.#expected = undefined;
     if (this.#agrees(state)) {
       this.#failures = this.#heartbeatsToIgnore = 0;
       return;

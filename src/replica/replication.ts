@@ -10,7 +10,7 @@ import { ClaimReceiver } from "./receiver.ts";
 import { ClaimSender } from "./sender.ts";
 import { emptyReplicationStats, type ReplicationStats } from "./stats.ts";
 import type { Owner } from "./table.ts";
-import { decodeFrame, encodeFrame, type ReplicaFrame } from "./wire.ts";
+import { decodeFrame, type ReplicaFrame } from "./wire.ts";
 
 interface ReplicationPeer {
   readonly sender: ClaimSender;
@@ -43,6 +43,8 @@ interface Confirmation {
  */
 export class Replication {
   readonly stats: ReplicationStats;
+  /** A table that is flushed before this one. So the peers first get its changes, or learn that it is behind. */
+  follows: Replication | undefined;
   readonly #port: number;
   readonly #claims: Claims;
   readonly #clock: Clock;
@@ -188,6 +190,9 @@ export class Replication {
         return peer.receiver.endSnapshot(frame.state);
       case "heartbeat":
         return peer.receiver.heartbeat(frame.state);
+      case "behind":
+        peer.receiver.isBehind = true;
+        return;
       case "snapshot-request":
         peer.sender.request();
         return this.flush();
@@ -204,6 +209,7 @@ export class Replication {
    * later.
    */
   flush(): void {
+    this.follows?.flush();
     const { log } = this.#claims;
     log.seal();
     const latest = this.#confirmations.at(this.#confirmations.size - 1);
@@ -212,7 +218,9 @@ export class Replication {
     let behind = false;
     let sentToAll = Infinity;
     for (const { sender } of this.#peers.values()) {
-      if (!sender.pump()) behind = true;
+      const isDone = sender.pump();
+      sender.report(!isDone);
+      behind ||= !isDone;
       // Also asks a peer that is behind, because steady changes could keep it behind for a long time.
       sender.confirm(Math.min(toConfirm, sender.number));
       sentToAll = Math.min(sentToAll, sender.number);
@@ -250,7 +258,6 @@ export class Replication {
 
   #heartbeat(): void {
     this.flush();
-    const frame = encodeFrame({ kind: "heartbeat", state: this.#claims.state });
-    for (const { sender } of this.#peers.values()) if (sender.pump()) sender.heartbeat(frame);
+    for (const { sender } of this.#peers.values()) if (sender.pump()) sender.heartbeat();
   }
 }

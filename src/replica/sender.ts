@@ -38,6 +38,8 @@ export class ClaimSender {
   #pieceDueAt = 0;
   /** The sequence number of the change that the peer was last asked to confirm. */
   #toConfirm = 0;
+  /** Whether the peer has been told that this sender is behind. */
+  #isBehind = false;
 
   constructor(session: Session, port: number, claims: Claims, stats: ReplicationStats) {
     this.#port = port;
@@ -95,9 +97,17 @@ export class ClaimSender {
     return this.#lane.pendingBytes >= SNAPSHOT_PENDING_BYTES_MAX;
   }
 
-  /** Sends an encoded heartbeat. Call this only if `pump()` has just returned true. */
-  heartbeat(frame: Bytes): void {
-    this.#send(frame);
+  /** Sends a heartbeat. Call this only if `pump()` has just returned true. */
+  heartbeat(): void {
+    this.#send(encodeFrame({ kind: "heartbeat", state: this.#claims.state }));
+  }
+
+  /** Tells the peer when this sender falls behind, and when it has caught up. */
+  report(isBehind: boolean): void {
+    if (isBehind === this.#isBehind) return;
+    this.#isBehind = isBehind;
+    if (isBehind) this.#send(encodeFrame({ kind: "behind" }));
+    else this.heartbeat();
   }
 
   /**

@@ -13,6 +13,7 @@
  * | 6 | snapshot-request | |
  * | 7 | confirm | sequence number of a change |
  * | 8 | confirmed | sequence number of a change |
+ * | 9 | behind | |
  *
  * `state` is an `OwnerState`. A change is either a removal (0, id) or a claim. A claim is either (1, id,
  * handle, stamp), where handle and stamp are deltas from the previous claim of the frame, or (2, id, handle,
@@ -59,7 +60,9 @@ export type ReplicaFrame =
   | { readonly kind: "snapshot-request" }
   /** Asks the peer to answer `confirmed` once it has applied the changes up to `number`. */
   | { readonly kind: "confirm"; readonly number: number }
-  | { readonly kind: "confirmed"; readonly number: number };
+  | { readonly kind: "confirmed"; readonly number: number }
+  /** The sender has changes that wait for room on the lane. Its next heartbeat means that it has caught up. */
+  | { readonly kind: "behind" };
 
 const CHANGES = 1;
 const SNAPSHOT_BEGIN = 2;
@@ -69,6 +72,7 @@ const HEARTBEAT = 5;
 const SNAPSHOT_REQUEST = 6;
 const CONFIRM = 7;
 const CONFIRMED = 8;
+const BEHIND = 9;
 
 const REMOVED = 0;
 const CLAIMED_AFTER = 1;
@@ -84,7 +88,7 @@ export const HANDLE_MAX = 140_737_488_355_327;
  * values of that byte for its own frames.
  */
 export function isReplicaFrame(frame: Uint8Array): boolean {
-  return (frame[0] as number) <= CONFIRMED;
+  return (frame[0] as number) <= BEHIND;
 }
 
 /** Writes a frame of changes or claims, entry by entry. */
@@ -168,6 +172,9 @@ export function encodeFrame(frame: ReplicaFrame): Bytes {
     case "snapshot-request":
       writer.byte(SNAPSHOT_REQUEST);
       break;
+    case "behind":
+      writer.byte(BEHIND);
+      break;
     case "confirm":
     case "confirmed":
       writer.byte(frame.kind === "confirm" ? CONFIRM : CONFIRMED);
@@ -213,6 +220,8 @@ function decodeBody(reader: ByteReader): ReplicaFrame {
       return { kind: "heartbeat", state: ownerState(reader) };
     case SNAPSHOT_REQUEST:
       return { kind: "snapshot-request" };
+    case BEHIND:
+      return { kind: "behind" };
     case CONFIRM:
       return { kind: "confirm", number: reader.varint() };
     case CONFIRMED:

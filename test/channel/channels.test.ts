@@ -966,14 +966,9 @@ describe("members", () => {
     expect(sinks.filter(({ received }) => received.length === 1)).toHaveLength(ids.length);
   });
 
-  test("a `join` overtakes queued subscriptions, and its listener can publish to the channel and to the user", async () => {
-    await using it = await world(ROOMS);
-    const { sim, a, b } = it;
-    const room = b.cluster.channel("room:1");
-    const published: Promise<unknown>[] = [];
-    room.on("join", () => published.push(room.publish("welcome"), b.cluster.user("ann").publish("hello")));
+  /** Slows the links down, and queues so many subscriptions on node a that sending them takes 4 s. */
+  async function queueSubscriptions({ sim, a }: Awaited<ReturnType<typeof world>>): Promise<void> {
     sim.hub.setFaults({ bytesPerSecond: 500_000 });
-    // These subscriptions take 4 s to send.
     for (let client = 0; client < 10; client++) {
       a.connect(`${client}`);
       for (let index = 0; index < 900; index++) {
@@ -981,12 +976,30 @@ describe("members", () => {
       }
     }
     await sim.clock.advance(10);
+  }
+
+  test("a `join` overtakes queued subscriptions, and its listener can publish to the channel and to the user", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    const room = b.cluster.channel("room:1");
+    const published: Promise<unknown>[] = [];
+    room.on("join", () => published.push(room.publish("welcome"), b.cluster.user("ann").publish("hello")));
+    await queueSubscriptions(it);
     const sink = a.connect("tab", undefined, { userId: "ann" });
     const added = a.cluster.channel("room:1").add("tab");
     await sim.clock.advance(2_000);
     expect(published).toHaveLength(2);
     await sim.settle(Promise.all([added, ...published]));
     expect(sink.received).toHaveLength(2);
+  });
+
+  test("a publication reaches a new user while the user's subscription is still queued", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a, b } = it;
+    await queueSubscriptions(it);
+    a.connect("tab", undefined, { userId: "ann" });
+    await sim.clock.advance(2_000);
+    expect(await sim.settle(b.cluster.user("ann").publish("hello"))).toEqual({ connections: 1, unknown: 0 });
   });
 
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {

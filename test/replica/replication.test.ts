@@ -2,9 +2,7 @@ import { expect, test } from "bun:test";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Session } from "../../src/link/contract.ts";
 import { Claims } from "../../src/replica/claims.ts";
-import { ClaimReceiver } from "../../src/replica/receiver.ts";
 import { Replication } from "../../src/replica/replication.ts";
-import { emptyReplicationStats } from "../../src/replica/stats.ts";
 import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
@@ -33,26 +31,6 @@ test("confirmed() resolves only when every peer has either confirmed or gone dow
   expect(confirmed).toBe(100);
 });
 
-test.each(["the claim", "a heartbeat", "a snapshot"])(
-  "an expected claim is forgotten once %s has arrived",
-  (cause) => {
-    const clock = new SimClock().view();
-    const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
-    const receiver = new ClaimReceiver(sessionWith("b"), 1, claims, silentLogger, emptyReplicationStats());
-    const receiveEmptySnapshot = (): void => {
-      receiver.beginSnapshot(0);
-      receiver.endSnapshot(claims.state);
-    };
-    receiveEmptySnapshot();
-    receiver.expect("room:1");
-    expect([receiver.mayLack("room:1"), receiver.mayLack("room:2")]).toEqual([true, false]);
-    if (cause === "the claim") receiver.put({ id: "room:1", handle: 1, stamp: 1, value: "" });
-    else if (cause === "a heartbeat") receiver.heartbeat(claims.state);
-    else receiveEmptySnapshot();
-    expect(receiver.mayLack("room:1")).toBe(false);
-  },
-);
-
 test("a fast link carries a snapshot at 40 MB a second, so that a new node can learn a large table while it joins", async () => {
   const clock = new SimClock();
   const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
@@ -68,6 +46,36 @@ test("a fast link carries a snapshot at 40 MB a second, so that a new node can l
   replication.up({ nodeId: "b", pendingBytes, totalBytes: () => sentBytes, send } as unknown as Session);
   await clock.advance(50);
   expect(acknowledgedBytes).toBeGreaterThan(2_000_000);
+});
+
+test("a peer is told once that changes are waiting, and gets a heartbeat as soon as they have been sent", async () => {
+  const clock = new SimClock();
+  let [pendingBytes, totalBytes] = [0, 0];
+  const claimsOf = (nodeId: string): Claims =>
+    new Claims({ nodeId, clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+  const [claims, fromA] = [claimsOf("a"), sessionWith("a")];
+  const peer = new Replication(1, claimsOf("b"), clock, silentLogger);
+  peer.up(fromA);
+  const kinds: string[] = [];
+  new Replication(1, claims, clock, silentLogger).up({
+    ...sessionWith("b"),
+    pendingBytes: () => pendingBytes,
+    totalBytes: () => totalBytes,
+    send(_lane, _port, frame) {
+      pendingBytes += frame.byteLength;
+      totalBytes += frame.byteLength;
+      kinds.push(decodeFrame(frame).kind);
+      peer.frame(fromA, frame);
+      return "sent";
+    },
+  });
+  for (let count = 0; count < 500; count++) claims.put(`room:${count}`, 1, "x".repeat(1_000));
+  await clock.advance(100);
+  expect(peer.receiverOf(fromA)?.isBehind).toBe(true);
+  pendingBytes = 0;
+  await clock.advance(10);
+  expect(peer.receiverOf(fromA)?.isBehind).toBe(false);
+  expect(kinds.filter((kind) => kind === "behind" || kind === "heartbeat")).toEqual(["behind", "heartbeat"]);
 });
 
 test("three tables with a backlog take turns on a congested lane", async () => {

@@ -23,7 +23,7 @@ const frame: fc.Arbitrary<ReplicaFrame> = fc.oneof(
   fc.record({ kind: fc.constant("changes" as const), first: number, changes: fc.array(change) }),
   fc.record({ kind: fc.constant("claims" as const), claims: fc.array(claim) }),
   fc.record({ kind: fc.constantFrom("snapshot-end" as const, "heartbeat" as const), state }),
-  fc.record({ kind: fc.constant("snapshot-request" as const) }),
+  fc.record({ kind: fc.constantFrom("snapshot-request" as const, "behind" as const) }),
   fc.record({
     kind: fc.constantFrom("snapshot-begin" as const, "confirm" as const, "confirmed" as const),
     number,
