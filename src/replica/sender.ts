@@ -99,15 +99,16 @@ export class ClaimSender {
 
   /** Sends a heartbeat. Call this only if `pump()` has just returned true. */
   heartbeat(): void {
+    this.#isBehind = false;
     this.#send(encodeFrame({ kind: "heartbeat", state: this.#claims.state }));
   }
 
   /** Tells the peer when this sender falls behind, and when it has caught up. */
   report(isBehind: boolean): void {
     if (isBehind === this.#isBehind) return;
-    this.#isBehind = isBehind;
-    if (isBehind) this.#send(encodeFrame({ kind: "behind" }));
-    else this.heartbeat();
+    if (!isBehind) return this.heartbeat();
+    this.#isBehind = true;
+    this.#send(encodeFrame({ kind: "behind" }));
   }
 
   /**
