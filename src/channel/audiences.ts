@@ -94,7 +94,7 @@ export class Audiences {
       (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
-    // A peer's `join` listener may publish at once, so `nodesOf()` there must already include this node.
+    // A peer's `join` listener may publish at once, so the subscriptions are sent before the members.
     this.#memberReplication.follows = this.#replication;
     const partitions = new Partitions(onMissed);
     links.register(SUBSCRIPTIONS_PORT, serviceOf(this.#replication));
@@ -195,10 +195,17 @@ export class Audiences {
    */
   nodesOf(audience: string): string[] {
     const nodeIds = new Set(this.knownNodesOf(audience));
-    for (const { synced, isBehind, owner } of this.#replication.receivers()) {
-      if (!synced || isBehind) nodeIds.add(owner.nodeId);
-    }
+    for (const { synced, owner } of this.#replication.receivers()) if (!synced) nodeIds.add(owner.nodeId);
     return [...nodeIds];
+  }
+
+  /** Counts the peers whose latest subscriptions wait for a congested link, other than those in `except`. */
+  countBehind(except: readonly string[]): number {
+    let count = 0;
+    for (const { isBehind, owner } of this.#replication.receivers()) {
+      if (isBehind && !except.includes(owner.nodeId)) count++;
+    }
+    return count;
   }
 
   /**

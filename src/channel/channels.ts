@@ -251,8 +251,20 @@ export class Channels {
         `cannot publish: except must be a connectionId, not ${shown(except)}`,
       );
     }
-    const nodesOf = (): string[] => this.#audiences.nodesOf(address.audience);
-    return await this.#publisher.publish({ ...address, except }, data, nodesOf, rest);
+    // A peer that is behind may have new subscribers. It gets no copy, because its link is already congested.
+    let behind = 0;
+    const nodesOf = (): string[] => {
+      const nodeIds = this.#audiences.nodesOf(address.audience);
+      behind = this.#audiences.countBehind(nodeIds);
+      return nodeIds;
+    };
+    const { connections, unknown } = await this.#publisher.publish(
+      { ...address, except },
+      data,
+      nodesOf,
+      rest,
+    );
+    return { connections, unknown: unknown + behind };
   }
 
   // --- For servers ---

@@ -978,28 +978,34 @@ describe("members", () => {
     await sim.clock.advance(10);
   }
 
-  test("a `join` overtakes queued subscriptions, and its listener can publish to the channel and to the user", async () => {
+  test("if a `join` overtakes queued subscriptions, its listener's publication reports the node as unknown", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const room = b.cluster.channel("room:1");
-    const published: Promise<unknown>[] = [];
-    room.on("join", () => published.push(room.publish("welcome"), b.cluster.user("ann").publish("hello")));
+    const results: unknown[] = [];
+    room.on("join", () => void room.publish("welcome").then((result) => results.push(result)));
     await queueSubscriptions(it);
-    const sink = a.connect("tab", undefined, { userId: "ann" });
+    a.connect("tab");
     const added = a.cluster.channel("room:1").add("tab");
     await sim.clock.advance(2_000);
-    expect(published).toHaveLength(2);
-    await sim.settle(Promise.all([added, ...published]));
-    expect(sink.received).toHaveLength(2);
+    expect(results).toEqual([{ connections: 0, unknown: 1 }]);
+    await sim.settle(added);
   });
 
-  test("a publication reaches a new user while the user's subscription is still queued", async () => {
+  test("while a new user's subscription is queued, a publication reports the node as unknown", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
+    const publishTo = (userId: string): Promise<unknown> =>
+      sim.settle(b.cluster.user(userId).publish("hello"));
+    a.connect("old", undefined, { userId: "bob" });
     await queueSubscriptions(it);
-    a.connect("tab", undefined, { userId: "ann" });
+    a.connect("new", undefined, { userId: "ann" });
     await sim.clock.advance(2_000);
-    expect(await sim.settle(b.cluster.user("ann").publish("hello"))).toEqual({ connections: 1, unknown: 0 });
+    expect(await publishTo("ann")).toEqual({ connections: 0, unknown: 1 });
+    expect(await publishTo("bob")).toEqual({ connections: 1, unknown: 0 });
+    await sim.clock.advance(10_000);
+    expect(await publishTo("ann")).toEqual({ connections: 1, unknown: 0 });
+    expect(await publishTo("nobody")).toEqual({ connections: 0, unknown: 0 });
   });
 
   test("a member that reconnects to another node within 5 s is reported neither as leaving nor as joining", async () => {
