@@ -43,7 +43,7 @@ interface Confirmation {
  */
 export class Replication {
   readonly stats: ReplicationStats;
-  /** A table that is flushed before this one. So the peers first get its changes, or learn that it is behind. */
+  /** A table that is flushed before this one, so that a peer gets its changes or its `behind` frame first. */
   follows: Replication | undefined;
   readonly #port: number;
   readonly #claims: Claims;
