@@ -1,4 +1,6 @@
 import { expect, test } from "bun:test";
+import type { Bytes } from "../../src/lib/bytes.ts";
+import type { Clock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import type { Session } from "../../src/link/contract.ts";
 import { Claims } from "../../src/replica/claims.ts";
@@ -10,9 +12,30 @@ function sessionWith(nodeId: string): Session {
   return { nodeId, pendingBytes: () => 0, totalBytes: () => 0, send: () => "sent" } as unknown as Session;
 }
 
+function claimsOf(nodeId: string, clock: Clock): Claims {
+  return new Claims({ nodeId, clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+}
+
+/** A session with node b. Each frame stays unacknowledged until the test calls `acknowledgeAll()`. */
+function manualSession(onSend: (port: number, frame: Bytes) => void): Session & { acknowledgeAll(): void } {
+  let [pendingBytes, totalBytes] = [0, 0];
+  return {
+    ...sessionWith("b"),
+    pendingBytes: () => pendingBytes,
+    totalBytes: () => totalBytes,
+    send(_lane, port, frame) {
+      pendingBytes += frame.byteLength;
+      totalBytes += frame.byteLength;
+      onSend(port, frame);
+      return "sent";
+    },
+    acknowledgeAll: () => void (pendingBytes = 0),
+  };
+}
+
 test("confirmed() resolves only when every peer has either confirmed or gone down", async () => {
   const clock = new SimClock().view();
-  const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+  const claims = claimsOf("a", clock);
   const replication = new Replication(1, claims, clock, silentLogger);
   const [healthy, silent] = [sessionWith("b"), sessionWith("c")];
   replication.up(healthy);
@@ -33,7 +56,7 @@ test("confirmed() resolves only when every peer has either confirmed or gone dow
 
 test("a fast link carries a snapshot at 40 MB a second, so that a new node can learn a large table while it joins", async () => {
   const clock = new SimClock();
-  const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
+  const claims = claimsOf("a", clock);
   const replication = new Replication(1, claims, clock, silentLogger);
   for (let count = 0; count < 2_000; count++) claims.put(`room:${count}`, 1, "x".repeat(1_000));
   let [sentBytes, acknowledgedBytes] = [0, 0];
@@ -50,29 +73,19 @@ test("a fast link carries a snapshot at 40 MB a second, so that a new node can l
 
 test("a peer is told once that changes are waiting, and gets a heartbeat as soon as they have been sent", async () => {
   const clock = new SimClock();
-  let [pendingBytes, totalBytes] = [0, 0];
-  const claimsOf = (nodeId: string): Claims =>
-    new Claims({ nodeId, clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
-  const [claims, fromA] = [claimsOf("a"), sessionWith("a")];
-  const peer = new Replication(1, claimsOf("b"), clock, silentLogger);
+  const [claims, fromA] = [claimsOf("a", clock), sessionWith("a")];
+  const peer = new Replication(1, claimsOf("b", clock), clock, silentLogger);
   peer.up(fromA);
   const kinds: string[] = [];
-  new Replication(1, claims, clock, silentLogger).up({
-    ...sessionWith("b"),
-    pendingBytes: () => pendingBytes,
-    totalBytes: () => totalBytes,
-    send(_lane, _port, frame) {
-      pendingBytes += frame.byteLength;
-      totalBytes += frame.byteLength;
-      kinds.push(decodeFrame(frame).kind);
-      peer.frame(fromA, frame);
-      return "sent";
-    },
+  const session = manualSession((_port, frame) => {
+    kinds.push(decodeFrame(frame).kind);
+    peer.frame(fromA, frame);
   });
+  new Replication(1, claims, clock, silentLogger).up(session);
   for (let count = 0; count < 500; count++) claims.put(`room:${count}`, 1, "x".repeat(1_000));
   await clock.advance(100);
   expect(peer.receiverOf(fromA)?.isBehind).toBe(true);
-  pendingBytes = 0;
+  session.acknowledgeAll();
   await clock.advance(10);
   expect(peer.receiverOf(fromA)?.isBehind).toBe(false);
   expect(kinds.filter((kind) => kind === "behind" || kind === "heartbeat")).toEqual(["behind", "heartbeat"]);
@@ -80,22 +93,11 @@ test("a peer is told once that changes are waiting, and gets a heartbeat as soon
 
 test("three tables with a backlog take turns on a congested lane", async () => {
   const clock = new SimClock();
-  let [pendingBytes, totalBytes] = [0, 0];
   const ports: number[] = [];
-  const session: Session = {
-    ...sessionWith("b"),
-    pendingBytes: () => pendingBytes,
-    totalBytes: () => totalBytes,
-    send(_lane, port, frame) {
-      pendingBytes += frame.byteLength;
-      totalBytes += frame.byteLength;
-      ports.push(port);
-      return "sent";
-    },
-  };
+  const session = manualSession((port) => ports.push(port));
   for (const port of [1, 2, 3]) {
-    const claims = new Claims({ nodeId: "a", clock, logger: silentLogger, seed: 1, clockSkewMaxMs: 1_000 });
-    pendingBytes = 0;
+    const claims = claimsOf("a", clock);
+    session.acknowledgeAll();
     new Replication(port, claims, clock, silentLogger).up(session);
     for (let count = 0; count < 4_000; count++) claims.put(`room:${count}`, 1, "x".repeat(1_000));
   }
@@ -103,7 +105,7 @@ test("three tables with a backlog take turns on a congested lane", async () => {
   for (let round = 0; round < 2; round++) {
     ports.length = 0;
     for (let acknowledgements = 0; acknowledgements < 3; acknowledgements++) {
-      pendingBytes = 0;
+      session.acknowledgeAll();
       await clock.advance(40);
     }
     expect([...new Set(ports)].sort()).toEqual([1, 2, 3]);
