@@ -103,7 +103,7 @@ export class ClaimSender {
     this.#send(encodeFrame({ kind: "heartbeat", state: this.#claims.state }));
   }
 
-  /** Tells the peer when this sender falls behind, and when it has caught up. */
+  /** Sends a `behind` frame when a backlog begins, and a heartbeat when the backlog has been sent. */
   report(isBehind: boolean): void {
     if (isBehind === this.#isBehind) return;
     if (!isBehind) return this.heartbeat();

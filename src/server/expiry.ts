@@ -138,7 +138,7 @@ export class Expiry implements SocketEvents {
     this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
     const lastRequestMs = Math.min(LAST_REQUEST_MS, LAST_REQUEST_SHARE * this.#lifetimeMs);
     const halfwayMs = Math.min(leftMs / 2, RENEW_BEFORE_MS);
-    // Skips a request that would come shortly before the last one.
+    // If the halfway point is close to the final renewal request, only the final request is sent.
     const untilRenewalMs = leftMs - (halfwayMs < 2 * lastRequestMs ? lastRequestMs : halfwayMs);
     const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
     this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {

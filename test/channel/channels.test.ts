@@ -978,7 +978,7 @@ describe("members", () => {
     await sim.clock.advance(10);
   }
 
-  test("if a `join` overtakes queued subscriptions, its listener's publication reports the node as unknown", async () => {
+  test("publish() in a `join` listener reports `unknown` if the member's subscription has not arrived yet", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const room = b.cluster.channel("room:1");
