@@ -5,12 +5,17 @@ import { isPromise } from "./is_promise.ts";
 /** Removes the listener that was added. Does nothing when called again. */
 export type Unsubscribe = () => void;
 
+interface Entry<Event> {
+  readonly listener: (event: Event) => unknown;
+}
+
 /**
  * A typed event emitter. `Events` maps each event's name to the type of its argument. An error thrown by a
  * listener is logged; the other listeners still run, and `emit()` does not throw.
  */
 export class Emitter<Events extends object> {
-  readonly #listeners = new Map<keyof Events, Set<(event: never) => void>>();
+  /** Has one entry for each call of `on()`, so a function that was added twice must be removed twice. */
+  readonly #listeners = new Map<keyof Events, Set<Entry<never>>>();
   readonly #logger: Logger;
 
   constructor(logger: Logger) {
@@ -20,9 +25,10 @@ export class Emitter<Events extends object> {
   on<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): Unsubscribe {
     const listeners = this.#listeners.get(name) ?? new Set();
     this.#listeners.set(name, listeners);
-    listeners.add(listener as (event: never) => void);
+    const entry = { listener };
+    listeners.add(entry);
     return () => {
-      listeners.delete(listener as (event: never) => void);
+      listeners.delete(entry);
       if (listeners.size === 0 && this.#listeners.get(name) === listeners) this.#listeners.delete(name);
     };
   }
@@ -34,9 +40,9 @@ export class Emitter<Events extends object> {
 
   /** Calls all listeners of `name`. Returns false when there are none. */
   emit<Name extends keyof Events>(name: Name, event: Events[Name]): boolean {
-    const listeners = this.#listeners.get(name) as Set<(event: Events[Name]) => unknown> | undefined;
+    const listeners = this.#listeners.get(name) as Set<Entry<Events[Name]>> | undefined;
     if (listeners === undefined || listeners.size === 0) return false;
-    for (const listener of [...listeners]) {
+    for (const { listener } of [...listeners]) {
       try {
         const returned = listener(event);
         if (isPromise(returned)) returned.catch((thrown) => this.#report(name, thrown));

@@ -1,9 +1,10 @@
 /**
- * Tests calling the client's methods from inside its event listeners. Uses in-memory sockets and virtual
- * time.
+ * Tests the client's event listeners, including those that call the client's methods. Uses in-memory sockets and
+ * virtual time.
  */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import type { FlotillaClient } from "../../src/client/contract.ts";
+import { encodePresence } from "../../src/client_protocol.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { FakeNode } from "./fake_node.ts";
 
@@ -70,4 +71,21 @@ test("calling reconnect() in a `reconnecting` listener does not freeze the clien
   const inOneTurn = await tried;
   client.close();
   expect(inOneTurn).toBeLessThan(1_000);
+});
+
+test("if two parts of an application add the same listener, each removes only its own", async () => {
+  const room = client.channel("news");
+  const bob = { connectionId: "bob", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
+  let calls = 0;
+  const reload = (): void => void calls++;
+  const stops = [room.on("join", reload), room.on("join", reload)];
+  const counts: number[] = [];
+  for (const stop of stops) {
+    stop();
+    stop();
+    node.sockets[0]?.say(encodePresence("news", "join", bob));
+    await clock.advance(1);
+    counts.push(calls);
+  }
+  expect(counts).toEqual([1, 1]);
 });
