@@ -207,7 +207,7 @@ export interface Published {
   /**
    * The number of nodes that did not confirm delivery to all their recipients, because they timed out or
    * dropped the message on reaching a limit. Some or all of those recipients may still get the message.
-   * Also counts nodes whose new subscriptions are waiting for a congested link.
+   * Also counts nodes that have a long backlog of new subscriptions on a congested link.
    * Does not count nodes that were already cut off from the publishing node, although they may have subscribers.
    */
   readonly unknown: number;
