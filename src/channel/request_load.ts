@@ -29,7 +29,7 @@ export function weightOf(length: number): number {
 export class RequestLoad {
   /** The node is overloaded while this many requests wait. */
   readonly #overloadRequests: number;
-  /** The load at which each client is limited to one pending request. Excludes granted subscriptions. */
+  /** The load at which each client is limited to one pending request. */
   readonly #requestsMax: number;
   readonly #firstShare: number;
   /** The share halves each time the load grows by this many requests. */
@@ -54,7 +54,7 @@ export class RequestLoad {
 
   /** Counts a new request of a client whose waiting requests weigh `openWeight`. Returns false to refuse it. */
   take(weight: number, openWeight: number): boolean {
-    const excess = this.#count - Math.min(this.#unconfirmed, this.#exemptMax) - this.#overloadRequests;
+    const excess = this.#load - this.#overloadRequests;
     if (excess >= 0 && openWeight + weight > this.#shareAt(excess)) return false;
     this.#count += weight;
     return true;
@@ -76,8 +76,13 @@ export class RequestLoad {
     confirmed.then(end, end);
   }
 
+  /** The weight of the waiting requests that are not exempt. */
+  get #load(): number {
+    return this.#count - Math.min(this.#unconfirmed, this.#exemptMax);
+  }
+
   #shareAt(excess: number): number {
-    if (this.#count - this.#unconfirmed >= this.#requestsMax) return 1;
+    if (this.#load >= this.#requestsMax) return 1;
     return Math.max(this.#firstShare / 2 ** (excess / this.#halvingRequests), SHARE_MIN);
   }
 }

@@ -1349,6 +1349,21 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("new connections cannot keep adding 16 subscriptions each that wait for a peer", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 200_000, clientBytesMax: 130_000_000 });
+    const { requestLoad } = node.cluster.serving.channels;
+    const unconfirmed = new Promise<void>(() => {});
+    let granted = 0;
+    for (let connection = 0; connection < 3_000; connection++) {
+      for (granted = 0; granted < 16 && requestLoad.take(1, granted); granted++) {
+        requestLoad.exemptUntil(unconfirmed);
+      }
+    }
+    expect(granted).toBe(1);
+    await sim.stop();
+  });
+
   test("a long publication counts as several requests", async () => {
     const { sim, node, client, finish } = await overloaded();
     const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
