@@ -359,11 +359,12 @@ export interface Cluster {
    *
    * While the link to the target is busy, the node queues up to 8 MiB of requests for it. Replies have a
    * separate limit of the same size. At most 10,000 requests can wait for one node. Beyond these limits, a call
-   * rejects with `backpressure`. Between two nodes, a request or reply of 32 MiB or more is `too-large`, unless
-   * `messageBytesMax` is higher.
+   * rejects with `backpressure`. Between two nodes, a request or reply must be a little shorter than 32 MiB,
+   * unless `messageBytesMax` is higher. Otherwise, it is `too-large`.
    *
    * The request is handled at most once. After `backpressure` or `too-large`, the handler may have run, because
-   * these limits also apply to its reply. The same is true after `node-lost`, `timeout` and `aborted`.
+   * these limits also apply to its reply. The same is true after `node-lost`, `timeout`, `aborted` and
+   * `not-running`.
    */
   requestNode(
     nodeId: string,
