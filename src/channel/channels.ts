@@ -92,6 +92,8 @@ export interface SubscribeOptions {
   readonly info?: string | undefined;
   /** Whether to send the client `join` and `leave` events. Only for SDK clients. */
   readonly presence?: boolean;
+  /** Whether the call waits until the peers have confirmed the subscription. Default true. */
+  readonly confirm?: boolean;
 }
 
 export class Channels {
@@ -381,7 +383,7 @@ export class Channels {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
     this.#subscribe(connection, name, options.info, options.presence === true);
-    return this.#confirmed(name);
+    return options.confirm === false ? Promise.resolve() : this.#confirmed(name);
   }
 
   /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */

@@ -120,7 +120,11 @@ export class ClientChannels {
    * fails.
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
-    for (const channel of inIdentity) void this.#closeIfFailed(this.subscribe(channel));
+    // `RequestLoad` does not count the identity's channels. If they waited for a slow peer, a client could fill this
+    // node's memory by reconnecting.
+    for (const channel of inIdentity) {
+      void this.#closeIfFailed(this.subscribe(channel, false, { confirm: false }));
+    }
     void this.#paced(inUrl, (channel, onDecided) => {
       const subscription = this.#subscribeCounted(channel);
       void this.#subscribed.get(channel)?.decision?.promise.then(onDecided);
@@ -252,7 +256,7 @@ export class ClientChannels {
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
       channel.length,
-      () => this.subscribe(channel, presence, isExtra),
+      () => this.subscribe(channel, presence, { isExtra }),
       (error) => this.#unsubscribeAfter(error, channel),
     );
   }
@@ -336,8 +340,13 @@ export class ClientChannels {
   /**
    * Subscribes the client to `channel` if the client is authorized. If the most recent call for a channel
    * fails, the client also loses its existing subscription to that channel. For `isExtra`, see `Wish`.
+   * For `confirm`, see `SubscribeOptions`.
    */
-  async subscribe(channel: string, presence = false, isExtra = false): Promise<void> {
+  async subscribe(
+    channel: string,
+    presence = false,
+    { isExtra = false, confirm = true } = {},
+  ): Promise<void> {
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
     const request = ++wish.requests;
@@ -355,7 +364,7 @@ export class ClientChannels {
       this.#unsubscribeAfter(error, channel);
     };
     try {
-      await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel));
+      await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel), confirm);
     } catch (thrown) {
       undo(thrown);
       throw thrown;
@@ -378,6 +387,7 @@ export class ClientChannels {
     onRefused: OnRefused,
     onDecided: () => void,
     pause?: Promise<void>,
+    confirm = true,
   ): Promise<void> {
     const { presence } = wish;
     try {
@@ -397,10 +407,13 @@ export class ClientChannels {
     if (wish.isExtra && channels.isFull && !channels.isSubscribed(this.#connectionId, channel)) {
       throw this.#refuseAsFull(channel);
     }
-    const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, { info, presence });
+    const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {
+      info,
+      presence,
+      confirm,
+    });
     wish.applied = wish.grant;
-    // The channels of a client's first identity are not counted as requests, so they need no exemption.
-    if (this.#openWeight > 0) channels.requestLoad.exemptUntil(confirmed);
+    if (confirm) channels.requestLoad.exemptUntil(confirmed);
     // Does not await, to save memory: see `Audiences.confirmed`.
     return confirmed;
   }

@@ -1364,6 +1364,26 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("the channels of an identity, which no limit counts, do not wait in memory for a silent peer", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    await sim.node("b");
+    await sim.whole();
+    sim.hub.partition([["b"]], { cut: true });
+    const { serving } = node.cluster;
+    const subscribe = serving.channels.subscribe.bind(serving.channels);
+    const finished: string[] = [];
+    serving.channels.subscribe = (connectionId, sink, name, options) =>
+      subscribe(connectionId, sink, name, options).then(() => void finished.push(name));
+    const identity = copyIdentity({ channels: { news: {} } });
+    const eve = new ClientChannels(serving, () => true, "eve", node.connect("eve"), identity);
+    eve.subscribeInitially(["news"], []);
+    void eve.answer(request(TOPIC.subscribe, PAYLOADS.subscribe("sports")));
+    await sim.clock.advance(100);
+    expect(finished).toEqual(["news"]);
+    await sim.stop();
+  });
+
   test("a long publication counts as several requests", async () => {
     const { sim, node, client, finish } = await overloaded();
     const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
