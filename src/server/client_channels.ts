@@ -345,7 +345,7 @@ export class ClientChannels {
   async subscribe(
     channel: string,
     presence = false,
-    { isExtra = false, confirm = true } = {},
+    { isExtra = false, confirm = true }: { isExtra?: boolean; confirm?: boolean } = {},
   ): Promise<void> {
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
