@@ -65,6 +65,13 @@ export class RequestLoad {
     this.#count -= weight;
   }
 
+  /** Counts one request until `confirmed` settles, even if the node is overloaded. */
+  countUntil(confirmed: Promise<void>): void {
+    this.#count++;
+    const end = (): void => this.give(1);
+    confirmed.then(end, end);
+  }
+
   /**
    * Exempts one request from the load until the peers have confirmed a granted subscription. After a peer has
    * crashed, its clients subscribe here, and all their requests wait until that peer is declared down. If these

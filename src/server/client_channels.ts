@@ -11,6 +11,7 @@ import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import { ANSWER_MS, ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { SAVED_RENEWALS_MAX } from "./expiry.ts";
+import { PeerWaits } from "./peer_waits.ts";
 import { RecentLeaves } from "./recent_leaves.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
 
@@ -90,6 +91,8 @@ export class ClientChannels {
    * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
    */
   #leaves: RecentLeaves | undefined;
+  /** Created on first use. */
+  #peerWaits: PeerWaits | undefined;
   /** The total weight of this client's unanswered requests: see `weightOf()`. */
   #openWeight = 0;
   /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
@@ -290,6 +293,7 @@ export class ClientChannels {
   ended(): void {
     this.#hasEnded = true;
     this.#leaves?.clear();
+    this.#peerWaits?.abandon();
     this.#rights.ended();
   }
 
@@ -413,9 +417,9 @@ export class ClientChannels {
       confirm,
     });
     wish.applied = wish.grant;
-    if (confirm) channels.requestLoad.exemptUntil(confirmed);
+    if (!confirm) return;
     // Does not await, to save memory: see `Audiences.confirmed`.
-    return confirmed;
+    return (this.#peerWaits ??= new PeerWaits(channels.requestLoad)).until(confirmed);
   }
 
   /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */

@@ -1384,6 +1384,29 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("a closed connection stops waiting for a silent peer, but its subscriptions still count as load", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { nodeSubscriptionsMax: 1_000, clientBytesMax: 64_000_000 });
+    await sim.node("b");
+    await sim.whole();
+    sim.hub.partition([["b"]], { cut: true });
+    let answered = 0;
+    for (const id of names(500)) {
+      const client = clientOf(node, id);
+      for (const name of names(16)) {
+        void codeOf(client.answer(request(TOPIC.subscribe, PAYLOADS.subscribe(name)))).then(() => answered++);
+      }
+      await sim.clock.advance(1);
+      client.ended();
+    }
+    await sim.clock.advance(1);
+    const { requestLoad } = node.cluster.serving.channels;
+    expect([answered, requestLoad.take(0, 2_000)]).toEqual([8_000, false]);
+    await sim.clock.advance(10_000);
+    expect(requestLoad.take(0, 2_000)).toBe(true);
+    await sim.stop();
+  });
+
   test("a long publication counts as several requests", async () => {
     const { sim, node, client, finish } = await overloaded();
     const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
