@@ -153,6 +153,10 @@ export class Audiences {
     return this.#weight + excess >= nodeSubscriptionsMax;
   }
 
+  get weight(): number {
+    return this.#weight;
+  }
+
   /** Must be called once this node has joined the cluster. */
   joined(): void {
     this.#hasJoined = true;

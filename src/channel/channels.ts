@@ -66,6 +66,11 @@ const TURN_WATCHED_MEMBERS = 10_000;
  * subscriptions that wait for one channel would start in the same turn, once that channel has a watcher.
  */
 const WATCH_COST_MIN = 10;
+/**
+ * How many calls of `add()` may wait for peers, in addition to one for each subscription of this node. A call keeps
+ * waiting after its connection has closed, so reconnecting clients could otherwise fill the memory.
+ */
+const SURPLUS_ADDS_MAX = 10_000;
 
 export interface ChannelsContext extends Pick<OwnerRequestsContext, "missingHost"> {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -129,6 +134,9 @@ export class Channels {
   readonly #openJobs: PacedJobs;
   readonly #watchJobs: PacedJobs;
   readonly #closeJobs: PacedJobs;
+  /** How many calls of `add()` for this node's connections wait for the confirmation of peers. */
+  #waitingAdds = 0;
+  readonly #endAdd = (): void => void this.#waitingAdds--;
 
   /** Registers services with `links`, so it must run before `links` is started. */
   constructor(context: ChannelsContext) {
@@ -528,13 +536,19 @@ export class Channels {
     }
   }
 
-  async #addHere(
+  /** Does not await, because a suspended call would keep a closed connection in memory. */
+  #addHere(
     { connectionId, name, info }: { connectionId: string; name: string; info: string },
   ): Promise<void> {
     const connection = this.#context.directory.localConnection(connectionId);
     if (connection === undefined) throw noConnection(connectionId);
+    if (this.#waitingAdds >= this.#audiences.weight + SURPLUS_ADDS_MAX) {
+      const why = "too many calls of add() are waiting for a slow node; try again later";
+      throw new FlotillaError("backpressure", `cannot add connection ${shown(connectionId)}: ${why}`);
+    }
     this.#subscribe(connection, name, info, false);
-    await this.#confirmed(name);
+    this.#waitingAdds++;
+    return this.#confirmed(name).finally(this.#endAdd);
   }
 
   #removeHere({ connectionId, name }: { connectionId: string; name: string }): boolean {

@@ -96,6 +96,9 @@ export interface Channel {
    * this node must search for the connection and is already searching for 10,000 others. May also reject with
    * `invalid-option`, `too-large`, `node-lost`, `timeout` (see `remove`) or `not-running`.
    *
+   * For a connection of this node, the call has no timeout, and the limit of 10,000 grows with the number of
+   * subscriptions on this node.
+   *
    * If a client has just reconnected to another node, this node learns of it after a short delay, usually a few
    * milliseconds. Until then, the call may subscribe the old socket, or reject with `not-found`.
    *

@@ -292,6 +292,8 @@ export class ClientChannels {
   /** Must be called once the client's socket has closed. May also be called earlier, while it closes. Idempotent. */
   ended(): void {
     this.#hasEnded = true;
+    // A slow handler may keep the closed connection in memory.
+    this.#subscribed.clear();
     this.#leaves?.clear();
     this.#peerWaits?.abandon();
     this.#rights.ended();

@@ -1407,6 +1407,35 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("add() limits the calls that wait for a silent peer, but only beyond one for each subscription", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    await sim.node("b");
+    await sim.whole();
+    sim.hub.partition([["b"]], { cut: true });
+    const add = (id: string, name: string): Promise<string> => codeOf(node.cluster.channel(name).add(id));
+    const sinks = names(11).map((id) => [id, node.connect(id)] as const);
+    node.connect("ann");
+    const waiting = sinks.flatMap(([id]) => names(1_000).map((name) => add(id, name)));
+    await sim.clock.advance(100);
+    for (const [id, sink] of sinks) node.cluster.unregisterConnection(id, sink);
+    await sim.clock.advance(100);
+    expect(await sim.settle(add("ann", "news"))).toBe("backpressure");
+    expect(new Set(await sim.settle(Promise.all(waiting)))).toEqual(new Set(["resolved"]));
+    expect(await sim.settle(add("ann", "news"))).toBe("resolved");
+    await sim.stop();
+  });
+
+  test("a closed connection forgets its channels, because a slow handler may keep it in memory", async () => {
+    const sim = new SimCluster(3);
+    const client = clientOf(await sim.node("a"), "eve", () => true);
+    for (const name of ["news", "sports"]) await sim.settle(client.subscribe(name));
+    const knewBefore = client.removedFrom("news", "application");
+    client.ended();
+    expect([knewBefore, client.removedFrom("sports", "application")]).toEqual([true, false]);
+    await sim.stop();
+  });
+
   test("a long publication counts as several requests", async () => {
     const { sim, node, client, finish } = await overloaded();
     const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
