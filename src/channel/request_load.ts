@@ -34,7 +34,7 @@ export class RequestLoad {
   readonly #firstShare: number;
   /** The share halves each time the load grows by this many requests. */
   readonly #halvingRequests: number;
-  /** Limits the exempt requests, because they still take memory: see `exemptUntil()`. */
+  /** Limits the exempt requests, because they still take memory: see `exempt()`. */
   readonly #exemptMax: number;
   #count = 0;
   /** How many granted subscriptions wait for the confirmation of peers. */
@@ -77,10 +77,13 @@ export class RequestLoad {
    * crashed, its clients subscribe here, and all their requests wait until that peer is declared down. If these
    * requests counted, this node would refuse the remaining clients.
    */
-  exemptUntil(confirmed: Promise<void>): void {
+  exempt(): void {
     this.#unconfirmed++;
-    const end = (): void => void this.#unconfirmed--;
-    confirmed.then(end, end);
+  }
+
+  /** Must be called once for each call of `exempt()`, when the confirmation has arrived or failed. */
+  endExemption(): void {
+    this.#unconfirmed--;
   }
 
   /** The weight of the waiting requests that are not exempt. */

@@ -15,13 +15,16 @@ export class PeerWaits {
 
   /** Settles like `confirmed`, or resolves when `abandon()` is called. */
   until(confirmed: Promise<void>): Promise<void> {
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    this.#load.exemptUntil(confirmed);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#load.exempt();
     this.#waits.set(resolve, confirmed);
-    confirmed.then(() => {
+    // Uses one callback for both outcomes, to save memory.
+    const end = (): void => {
+      this.#load.endExemption();
       this.#waits.delete(resolve);
-      resolve();
-    }, reject);
+      resolve(confirmed);
+    };
+    confirmed.then(end, end);
     return promise;
   }
 

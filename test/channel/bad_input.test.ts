@@ -1065,11 +1065,17 @@ describe("a client", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { channels: { room: { presence: true } } });
     const { serving } = node.cluster;
-    const eve = new ClientChannels(serving, undefined, "eve", node.connect("eve"), copyIdentity({}));
+    const identity = copyIdentity({ channels: { given: {} } });
+    const eve = new ClientChannels(serving, undefined, "eve", node.connect("eve"), identity);
     const subscribing = eve.subscribe("room", true);
     eve.ended();
     await sim.settle(subscribing);
-    expect(serving.channels.isSubscribed("eve", "room")).toBe(false);
+    // This request was still in the socket's backlog.
+    await sim.settle(codeOf(eve.subscribe("given")));
+    expect(["room", "given"].map((name) => serving.channels.isSubscribed("eve", name))).toEqual([
+      false,
+      false,
+    ]);
     await sim.stop();
   });
 
@@ -1341,9 +1347,8 @@ describe("a node on which too many channel requests wait", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { nodeSubscriptionsMax: 200_000, clientBytesMax: 130_000_000 });
     const { requestLoad } = node.cluster.serving.channels;
-    const unconfirmed = new Promise<void>(() => {});
     let granted = 0;
-    for (; requestLoad.take(1, granted); granted++) requestLoad.exemptUntil(unconfirmed);
+    for (; requestLoad.take(1, granted); granted++) requestLoad.exempt();
     // The limit is 20,000 subscriptions, plus one for each 13 KB of `clientBytesMax`.
     expect(granted).toBe(30_000);
     await sim.stop();
@@ -1353,11 +1358,10 @@ describe("a node on which too many channel requests wait", () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a", { nodeSubscriptionsMax: 200_000, clientBytesMax: 130_000_000 });
     const { requestLoad } = node.cluster.serving.channels;
-    const unconfirmed = new Promise<void>(() => {});
     let granted = 0;
     for (let connection = 0; connection < 3_000; connection++) {
       for (granted = 0; granted < 16 && requestLoad.take(1, granted); granted++) {
-        requestLoad.exemptUntil(unconfirmed);
+        requestLoad.exempt();
       }
     }
     expect(granted).toBe(1);
