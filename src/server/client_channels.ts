@@ -55,7 +55,7 @@ interface Wish {
 
 /**
  * Starts to subscribe a client to one channel. Calls `onDecided` once the permission check has ended, unless the
- * request is refused without a check. Resolves once all peers have confirmed the subscription, and never rejects.
+ * request is refused without a check. May also wait for the peers to confirm the subscription. Never rejects.
  */
 type Start<Item> = (item: Item, onDecided: () => void) => Promise<void>;
 
@@ -494,7 +494,9 @@ export class ClientChannels {
       if (isPermanent(error)) this.#serving.channels.revoke(this.#connectionId, this.#sink, channel);
       else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
-    await this.#counted(0, () => this.#enter(channel, wish, revoke, onDecided), revoke).catch((thrown) => {
+    // Does not wait for the peers, because a silent peer would delay the channels that the renewal adds.
+    const enter = (): Promise<void> => this.#enter(channel, wish, revoke, onDecided, undefined, false);
+    await this.#counted(0, enter, revoke).catch((thrown) => {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
       // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
       if (!hasCode(thrown, "backpressure")) return;

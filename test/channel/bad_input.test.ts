@@ -1440,6 +1440,23 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("a channel that a renewal adds does not wait for a silent peer", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    await sim.node("b");
+    await sim.whole();
+    const { serving } = node.cluster;
+    const identity = copyIdentity({ channels: { news: {} } });
+    const ann = new ClientChannels(serving, undefined, "ann", node.connect("ann"), identity);
+    ann.subscribeInitially(["news"], []);
+    await sim.clock.advance(100);
+    sim.hub.partition([["b"]], { cut: true });
+    void ann.renewed(copyIdentity({ channels: { news: {}, sports: {} } }));
+    await sim.clock.advance(100);
+    expect(serving.channels.isSubscribed("ann", "sports")).toBe(true);
+    await sim.stop();
+  });
+
   test("a long publication counts as several requests", async () => {
     const { sim, node, client, finish } = await overloaded();
     const codes = client("eve").ask("publish", 3, encodePublish("room", "x".repeat(1_000_000)));
