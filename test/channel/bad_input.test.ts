@@ -1315,13 +1315,19 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
-  /** Lets 600 clients subscribe to `channels` while a peer is silent. Returns the number of refusals. */
-  async function refusalsAfterCrash(nodeSubscriptionsMax: number, channels: string[]): Promise<number> {
+  /** Starts a node whose only peer has just been cut off. */
+  async function withSilentPeer(options: Partial<ClusterOptions> = {}) {
     const sim = new SimCluster(3);
-    const node = await sim.node("a", { nodeSubscriptionsMax, clientBytesMax: 128_000_000 });
+    const node = await sim.node("a", options);
     await sim.node("b");
     await sim.whole();
     sim.hub.partition([["b"]], { cut: true });
+    return { sim, node };
+  }
+
+  /** Lets 600 clients subscribe to `channels` while a peer is silent. Returns the number of refusals. */
+  async function refusalsAfterCrash(nodeSubscriptionsMax: number, channels: string[]): Promise<number> {
+    const { sim, node } = await withSilentPeer({ nodeSubscriptionsMax, clientBytesMax: 128_000_000 });
     const codes: Promise<string>[] = [];
     for (const id of names(600)) {
       const client = clientOf(node, id);
@@ -1369,11 +1375,7 @@ describe("a node on which too many channel requests wait", () => {
   });
 
   test("the channels of an identity, which no limit counts, do not wait in memory for a silent peer", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    await sim.node("b");
-    await sim.whole();
-    sim.hub.partition([["b"]], { cut: true });
+    const { sim, node } = await withSilentPeer();
     const { serving } = node.cluster;
     const subscribe = serving.channels.subscribe.bind(serving.channels);
     const finished: string[] = [];
@@ -1389,11 +1391,7 @@ describe("a node on which too many channel requests wait", () => {
   });
 
   test("a closed connection stops waiting for a silent peer, but its subscriptions still count as load", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a", { nodeSubscriptionsMax: 1_000, clientBytesMax: 64_000_000 });
-    await sim.node("b");
-    await sim.whole();
-    sim.hub.partition([["b"]], { cut: true });
+    const { sim, node } = await withSilentPeer({ nodeSubscriptionsMax: 1_000, clientBytesMax: 64_000_000 });
     let answered = 0;
     for (const id of names(500)) {
       const client = clientOf(node, id);
@@ -1412,11 +1410,7 @@ describe("a node on which too many channel requests wait", () => {
   });
 
   test("add() limits the calls that wait for a silent peer, but only beyond one for each subscription", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    await sim.node("b");
-    await sim.whole();
-    sim.hub.partition([["b"]], { cut: true });
+    const { sim, node } = await withSilentPeer();
     const add = (id: string, name: string): Promise<string> => codeOf(node.cluster.channel(name).add(id));
     const sinks = names(11).map((id) => [id, node.connect(id)] as const);
     node.connect("ann");
