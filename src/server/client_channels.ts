@@ -53,6 +53,17 @@ interface Wish {
   decision?: PromiseWithResolvers<void> | undefined;
 }
 
+interface EnterOptions {
+  /** The permission check waits for this promise. */
+  readonly pause?: Promise<void> | undefined;
+  /** See `ClientRights.check`. */
+  readonly onRefused: OnRefused;
+  /** Called when the permission check has ended, whatever its result. */
+  readonly onDecided: () => void;
+  /** See `SubscribeOptions`. */
+  readonly confirm: boolean;
+}
+
 /**
  * Starts to subscribe a client to one channel. Calls `onDecided` once the permission check has ended, unless the
  * request is refused without a check. May also wait for the peers to confirm the subscription. Never rejects.
@@ -370,7 +381,8 @@ export class ClientChannels {
       this.#unsubscribeAfter(error, channel);
     };
     try {
-      await this.#enter(channel, wish, undo, onDecided, this.#leaves?.pauseFor(channel), confirm);
+      const pause = this.#leaves?.pauseFor(channel);
+      await this.#enter(channel, wish, { pause, onRefused: undo, onDecided, confirm });
     } catch (thrown) {
       undo(thrown);
       throw thrown;
@@ -383,17 +395,11 @@ export class ClientChannels {
     return wish;
   }
 
-  /**
-   * Waits for `pause`, checks the client's rights, and then subscribes the client. Calls `onDecided` when the check
-   * has ended, whatever its result. For `onRefused`, see `ClientRights.check`.
-   */
+  /** Checks the client's rights, and then subscribes the client. */
   async #enter(
     channel: string,
     wish: Wish,
-    onRefused: OnRefused,
-    onDecided: () => void,
-    pause?: Promise<void>,
-    confirm = true,
+    { pause, onRefused, onDecided, confirm }: EnterOptions,
   ): Promise<void> {
     const { presence } = wish;
     try {
@@ -495,7 +501,8 @@ export class ClientChannels {
       else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
     // Does not wait for the peers, because a silent peer would delay the channels that the renewal adds.
-    const enter = (): Promise<void> => this.#enter(channel, wish, revoke, onDecided, undefined, false);
+    const enter = (): Promise<void> =>
+      this.#enter(channel, wish, { onRefused: revoke, onDecided, confirm: false });
     await this.#counted(0, enter, revoke).catch((thrown) => {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
       // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
