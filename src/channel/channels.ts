@@ -19,6 +19,7 @@ import { checkObject } from "../lib/option_rules.ts";
 import { PacedCalls } from "../lib/paced_calls.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
+import { Rests } from "../lib/rests.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
@@ -176,8 +177,9 @@ export class Channels {
       members: (args) => queries.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
-    const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
-    this.#memberLists = new MemberLists(context, this.#audiences, queries, this.#feeds);
+    const listContext = { ...context, rests: new Rests(clock) };
+    const queries = new MemberQueries(listContext, this.#audiences, this.#listRequests);
+    this.#memberLists = new MemberLists(listContext, this.#audiences, queries, this.#feeds);
   }
 
   start(): void {

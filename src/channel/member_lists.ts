@@ -3,6 +3,7 @@ import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { NameMap } from "../lib/name_map.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
+import type { Rests } from "../lib/rests.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
 import { checkChannelName, copyOf, type Member } from "./contract.ts";
@@ -43,6 +44,7 @@ export class MemberLists {
   readonly #requests: PacedJobs;
   readonly #encodings: PacedJobs;
   readonly #copies: PacedJobs;
+  readonly #rests: Rests;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #queries: MemberQueries;
@@ -54,14 +56,15 @@ export class MemberLists {
   #waitingMembers = 0;
 
   constructor(
-    { clock, joined }: { clock: Clock; joined: Joined },
+    { clock, rests, joined }: { clock: Clock; rests: Rests; joined: Joined },
     audiences: Audiences,
     queries: MemberQueries,
     feeds: Feeds,
   ) {
     this.#requests = new PacedJobs(clock, TURN_REQUESTS);
-    this.#encodings = new PacedJobs(clock, TURN_CHARACTERS);
+    this.#encodings = new PacedJobs(rests, TURN_CHARACTERS);
     this.#copies = new PacedJobs(clock, TURN_MEMBERS);
+    this.#rests = rests;
     this.#joined = joined;
     this.#audiences = audiences;
     this.#queries = queries;
@@ -117,7 +120,7 @@ export class MemberLists {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
-      const text = JSON.stringify(presence?.members() ?? listed);
+      const text = this.#rests.timed(() => JSON.stringify(presence?.members() ?? listed));
       return { result: text, cost: text.length + events * EVENT_CHARACTERS };
     }, name);
   }

@@ -1,6 +1,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
+import type { Rests } from "../lib/rests.ts";
 import { Slots } from "../lib/slots.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
@@ -59,6 +60,7 @@ interface Page {
 export class MemberQueries {
   readonly #nodeId: string;
   readonly #clock: Clock;
+  readonly #rests: Rests;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #requests: ChannelRequests;
@@ -70,16 +72,22 @@ export class MemberQueries {
   #heldMembers = 0;
 
   constructor(
-    { links, clock, joined }: { links: Pick<Links, "nodeId">; clock: Clock; joined: Joined },
+    { links, clock, rests, joined }: {
+      links: Pick<Links, "nodeId">;
+      clock: Clock;
+      rests: Rests;
+      joined: Joined;
+    },
     audiences: Audiences,
     requests: ChannelRequests,
   ) {
     this.#nodeId = links.nodeId;
     this.#clock = clock;
+    this.#rests = rests;
     this.#joined = joined;
     this.#audiences = audiences;
     this.#requests = requests;
-    this.#answers = new PacedJobs(clock, TURN_CHARACTERS);
+    this.#answers = new PacedJobs(rests, TURN_CHARACTERS);
   }
 
   /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
@@ -135,7 +143,7 @@ export class MemberQueries {
   answer(query: PageQuery): Promise<Page> {
     const deadline = this.#clock.now() + QUERY_WAIT_MS_MAX;
     return this.#answers.call(() => {
-      if (this.#clock.now() <= deadline) return this.#page(query);
+      if (this.#clock.now() <= deadline) return this.#rests.timed(() => this.#page(query));
       throw overloaded(this.#nodeId);
     });
   }

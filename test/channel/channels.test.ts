@@ -6,8 +6,9 @@ import { MemberQueries, type PageQuery } from "../../src/channel/member_queries.
 import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
 import { QUESTIONS_MAX } from "../../src/directory/options.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import { sleep } from "../../src/lib/clock.ts";
+import { type Clock, sleep } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
+import { Rests } from "../../src/lib/rests.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
@@ -34,6 +35,11 @@ async function world(options: Partial<ClusterOptions> = {}): Promise<World> {
 }
 
 const ROOMS = { channels: { "room:*": { presence: true } } };
+
+/** What `MemberLists` and `MemberQueries` need from their node. */
+function listContext(clock: Clock) {
+  return { links: { nodeId: "a" }, clock, rests: new Rests(clock), joined: () => Promise.resolve(undefined) };
+}
 
 describe("channels", () => {
   test("a publication reaches all subscribed connections on all nodes, and nobody else", async () => {
@@ -784,7 +790,7 @@ describe("members", () => {
     // Each query builds a list, which stays in memory until its clients are answered.
     let count = 0;
     const queries = { list: () => (count++, Promise.resolve([])) };
-    const context = { clock, joined: () => Promise.resolve(undefined) };
+    const context = listContext(clock);
     const lists = new MemberLists(context, audiences as never, queries as never, { flush: () => 0 } as never);
     const ask = (name: string) =>
       Array.from({ length: 10 }, () => lists.forClient(name, {} as never, () => {}));
@@ -819,7 +825,7 @@ describe("members", () => {
       if (nodeId === "slow" || audience === "short") return { members: [], next: null };
       return after === 0 ? { members: [], next: { after: 1, characters: 250_000 } } : { members, next: null };
     };
-    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const context = listContext(clock);
     const queries = new MemberQueries(
       context,
       { nodesOf: () => ["fast", "slow"] } as never,
@@ -849,7 +855,7 @@ describe("members", () => {
   test("a members() call succeeds even if the query that it waited for was refused", async () => {
     const answers = [() => Promise.reject(new FlotillaError("backpressure", "")), () => Promise.resolve([])];
     const queries = { list: () => answers.shift()?.() };
-    const context = { clock: new SimClock(), joined: () => Promise.resolve(undefined) };
+    const context = listContext(new SimClock());
     const lists = new MemberLists(context, { presenceOf() {} } as never, queries as never, {} as never);
     const codes = await Promise.all([1, 2].map(() => codeOf(lists.ofChannel("room"))));
     expect(codes).toEqual(["backpressure", "resolved"]);
@@ -1467,7 +1473,7 @@ describe("members", () => {
     let count = 10_000;
     let copied = 0;
     const presence = { count: () => count, members: () => (copied++, []) };
-    const context = { clock, joined: () => Promise.resolve(undefined) };
+    const context = listContext(clock);
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
     await lists.ofChannel("room"); // exhausts the per-turn budget, so the next calls must wait
     count = 1;
@@ -1488,7 +1494,7 @@ describe("members", () => {
       { length: 1_000 },
       (_, at) => ({ connectionId: `${at}`, info, number: at + 1 }),
     );
-    const context = { links: { nodeId: "a" }, clock: view, joined: () => Promise.resolve(undefined) };
+    const context = listContext(view);
     const queries = new MemberQueries(
       context,
       { of: () => members, countOf: () => 1_000 } as never,
@@ -1510,6 +1516,28 @@ describe("members", () => {
     expect(await punctual).toEqual(Array(10).fill("resolved"));
   });
 
+  test("a node rests between long member lists, so that it can accept new clients", async () => {
+    const clock = new SimClock();
+    const steps: string[] = [];
+    const long = "x".repeat(2_000_000);
+    function slowly(step: string) {
+      steps.push(`${step} at ${clock.now()}`);
+      return [{ connectionId: long, info: "null", number: 1 }];
+    }
+    // Each step takes 40 ms, during which no timer fires.
+    const now = (): number => clock.now() + 40 * steps.length;
+    const context = listContext({ now, wallTime: now, timer: (ms, fire) => clock.timer(ms, fire) });
+    const audiences = { of: () => slowly("page"), presenceOf: () => ({ members: () => slowly("list") }) };
+    const queries = new MemberQueries(context, audiences as never, {} as never);
+    const lists = new MemberLists(context, audiences as never, queries, { flush: () => 0 } as never);
+    for (let requests = 0; requests < 3; requests++) {
+      void queries.answer({ audience: "room", after: 0, characters: 8_000 });
+      void lists.forClient("room", {} as never, () => {});
+    }
+    await clock.advance(100);
+    expect(steps).toEqual([0, 20, 40].flatMap((ms) => [`page at ${ms}`, `list at ${ms}`]));
+  });
+
   test("if one node refuses a query for members, the query ends on the other nodes before the next one begins", async () => {
     const clock = new SimClock();
     let [waiting, pages] = [0, 0];
@@ -1522,7 +1550,7 @@ describe("members", () => {
       return { members: [], next: after < 9 ? { after: after + 1, characters: 10_000 } : null };
     };
     const audiences = { nodesOf: () => ["overloaded", "healthy"] };
-    const context = { links: { nodeId: "a" }, clock, joined: () => Promise.resolve(undefined) };
+    const context = listContext(clock);
     const queries = new MemberQueries(context, audiences as never, { call } as never);
     const refusal = codeOf(queries.list("room")).then((code) => [code, waiting]);
     await clock.advance(1_000);
@@ -1533,7 +1561,7 @@ describe("members", () => {
     const clock = new SimClock();
     let copied = 0;
     const presence = { count: () => 10_000, members: () => (copied++, []) };
-    const context = { clock, joined: () => Promise.resolve(undefined) };
+    const context = listContext(clock);
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
     const burst = Array.from({ length: 100 }, () => lists.ofChannel("busy"));
     const copiedBefore = lists.ofChannel("quiet").then(() => copied);
@@ -1545,7 +1573,7 @@ describe("members", () => {
   test("members() rejects with `backpressure` while lists with three million members are waiting", async () => {
     const clock = new SimClock();
     const presence = { count: () => 1_000_000, members: () => [] };
-    const context = { clock, joined: () => Promise.resolve(undefined) };
+    const context = listContext(clock);
     const lists = new MemberLists(context, { presenceOf: () => presence } as never, {} as never, {} as never);
     const codes = Promise.all([1, 2, 3, 4].map(() => codeOf(lists.ofChannel("room"))));
     await clock.advance(10);

@@ -797,8 +797,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients block another node by asking for the members of many large channels",
     file: "src/channel/member_queries.ts",
-    guard: "new PacedJobs(clock, TURN_CHARACTERS)",
-    instead: "new PacedJobs(clock, Infinity)",
+    guard: "new PacedJobs(rests, TURN_CHARACTERS)",
+    instead: "new PacedJobs(rests, Infinity)",
     testFile: "test/channel/channels.test.ts",
     testName:
       "a node answers queries for members over several turns, and refuses those that have waited for two seconds",
@@ -880,6 +880,15 @@ const PROTECTIONS: readonly Guard[] = [
     testFile: "test/channel/bad_input.test.ts",
     testName:
       "clients that ask for the members of a channel without presence in one turn share a few queries",
+  },
+  {
+    harm:
+      "one client locks new clients out of a Node.js node by asking for a long member list again and again",
+    file: "src/channel/member_lists.ts",
+    guard: "new PacedJobs(rests, TURN_CHARACTERS)",
+    instead: "new PacedJobs(clock, TURN_CHARACTERS)",
+    testFile: "test/channel/channels.test.ts",
+    testName: "a node rests between long member lists, so that it can accept new clients",
   },
   {
     harm: "the members of two large channels fill a node's memory by asking for the member lists",

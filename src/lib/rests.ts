@@ -1,0 +1,60 @@
+import type { Clock, Timer } from "./clock.ts";
+
+/** The length of a rest, as a share of the time that the work has taken since the previous rest. */
+const REST_SHARE = 0.25;
+/** The longest rest, in ms. Work can seem to take minutes if the process was suspended. */
+const REST_MS_MAX = 100;
+
+/**
+ * A clock for `PacedJobs` whose steps may take many milliseconds. After a turn of such steps, the jobs rest, so that
+ * the event loop makes some short turns. Node.js accepts only one TCP connection in each turn, so an unbroken
+ * series of long turns would lock new clients out.
+ *
+ * All jobs that share an instance rest at the same time. Otherwise, they would work during each other's rests.
+ */
+export class Rests {
+  readonly #clock: Pick<Clock, "now" | "timer">;
+  #workMs = 0;
+  /** During a rest: the callbacks of the timers that wait for its end. */
+  #resting: Set<() => void> | undefined;
+
+  constructor(clock: Pick<Clock, "now" | "timer">) {
+    this.#clock = clock;
+  }
+
+  /** Calls `work`, and lengthens the next rest in proportion to its time. */
+  timed<Result>(work: () => Result): Result {
+    const startedAt = this.#clock.now();
+    const result = work();
+    this.#workMs += this.#clock.now() - startedAt;
+    return result;
+  }
+
+  /** Like `Clock.timer`, but also waits for the end of a rest, if one is due or has begun. */
+  timer(delayMs: number, fire: () => void): Timer {
+    const timer = this.#clock.timer(delayMs, () => {
+      this.#resting ??= this.#restIfDue();
+      if (this.#resting === undefined) fire();
+      else this.#resting.add(fire);
+    });
+    return {
+      cancel: () => {
+        timer.cancel();
+        this.#resting?.delete(fire);
+      },
+    };
+  }
+
+  #restIfDue(): Set<() => void> | undefined {
+    const restMs = Math.min(this.#workMs * REST_SHARE, REST_MS_MAX);
+    this.#workMs = 0;
+    // A timer cannot wait for less than 1 ms. Such short work also leaves enough turns for new clients.
+    if (restMs < 1) return undefined;
+    const resting = new Set<() => void>();
+    this.#clock.timer(restMs, () => {
+      this.#resting = undefined;
+      for (const fire of resting) fire();
+    });
+    return resting;
+  }
+}
