@@ -7,9 +7,7 @@ const COUNTED_LENGTH = 2_048;
 /** The bounds of `RequestLoad.#overloadRequests`, which depends on the node's memory. */
 const OVERLOAD_REQUESTS_MIN = 5_000;
 const OVERLOAD_REQUESTS_MAX = 20_000;
-/**
- * When the overload begins, each client may have this many requests waiting, plus `connectionChannelsMax`.
- */
+/** By how many requests `RequestLoad.firstShare` exceeds `connectionChannelsMax`. */
 const SHARE_REQUESTS = 1_000;
 /** A client may have this many requests waiting, unless the node has reached `RequestLoad.#requestsMax`. */
 const SHARE_MIN = 16;
@@ -27,11 +25,12 @@ export function weightOf(length: number): number {
  * load grows, because an attacker can open many connections.
  */
 export class RequestLoad {
+  /** How many requests each client may have waiting when the overload begins. */
+  readonly firstShare: number;
   /** The node is overloaded while this many requests wait. */
   readonly #overloadRequests: number;
   /** The load at which each client is limited to one pending request. */
   readonly #requestsMax: number;
-  readonly #firstShare: number;
   /** The share halves each time the load grows by this many requests. */
   readonly #halvingRequests: number;
   /** Limits the exempt requests, because they still take memory: see `exempt()`. */
@@ -48,7 +47,7 @@ export class RequestLoad {
     this.#requestsMax = this.#overloadRequests + affordable;
     const raisedLimit = Math.min(nodeSubscriptionsMax, OVERLOAD_REQUESTS_MAX + spareRequests);
     this.#exemptMax = Math.max(raisedLimit - this.#overloadRequests, 0);
-    this.#firstShare = SHARE_REQUESTS + connectionChannelsMax;
+    this.firstShare = SHARE_REQUESTS + connectionChannelsMax;
     this.#halvingRequests = spareRequests / HALVINGS;
   }
 
@@ -93,6 +92,6 @@ export class RequestLoad {
 
   #shareAt(excess: number): number {
     if (this.#load >= this.#requestsMax) return 1;
-    return Math.max(this.#firstShare / 2 ** (excess / this.#halvingRequests), SHARE_MIN);
+    return Math.max(this.firstShare / 2 ** (excess / this.#halvingRequests), SHARE_MIN);
   }
 }

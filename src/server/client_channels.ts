@@ -30,6 +30,8 @@ export const UNPACED_CHANNELS = 16;
 const PACED_JOBS_MAX = SAVED_RENEWALS_MAX;
 /** A client can subscribe to this many channels even if the node has reached `nodeSubscriptionsMax`. */
 const OWN_CHANNELS = 16;
+const NODE_IS_FULL = "the node has too many subscriptions (nodeSubscriptionsMax)";
+const TOO_MANY_WAITS = "too many subscriptions of this client are waiting for a slow node";
 
 /**
  * A subscription that a client has asked for. Repeated requests for the same channel share this object, until
@@ -266,7 +268,7 @@ export class ClientChannels {
    */
   #subscribeCounted(channel: string, presence = false): Promise<void> {
     const isExtra = this.#isExtra(channel);
-    if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuseAsFull(channel));
+    if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
       channel.length,
@@ -275,9 +277,8 @@ export class ClientChannels {
     );
   }
 
-  /** Logs that this node is full, and returns the error to send to the client. */
-  #refuseAsFull(channel: string): FlotillaError {
-    const why = "the node has too many subscriptions (nodeSubscriptionsMax)";
+  /** Logs the refusal of a subscription that may succeed later, and returns the error to send to the client. */
+  #refuse(channel: string, why: string): FlotillaError {
     this.#serving.countRejection("too-many");
     this.#serving.logger.warn(`refused a client: ${why}`, { connectionId: this.#connectionId, channel });
     const message = `cannot ${VERBS.subscribe} ${shown(channel)}: ${why}; try again later`;
@@ -415,10 +416,10 @@ export class ClientChannels {
     if (!this.#isWanted(channel, wish)) return;
     const info = newInfoOf(wish);
     const { channels } = this.#serving;
+    const isNew = !channels.isSubscribed(this.#connectionId, channel);
     // The node may have become full while `authorize` was deciding.
-    if (wish.isExtra && channels.isFull && !channels.isSubscribed(this.#connectionId, channel)) {
-      throw this.#refuseAsFull(channel);
-    }
+    if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
+    if (isNew && confirm && this.#peerWaits?.isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
     const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {
       info,
       presence,

@@ -13,6 +13,14 @@ export class PeerWaits {
     this.#load = load;
   }
 
+  /**
+   * Whether the client must not enter further channels for now. Each subscription is a change that the links must
+   * carry. A client that joins and leaves faster than that would make the subscriptions of all clients wait.
+   */
+  get isFull(): boolean {
+    return this.#waits.size >= this.#load.firstShare;
+  }
+
   /** Settles like `confirmed`, or resolves when `abandon()` is called. */
   until(confirmed: Promise<void>): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();

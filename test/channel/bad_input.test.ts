@@ -1321,6 +1321,7 @@ describe("a node on which too many channel requests wait", () => {
     const node = await sim.node("a", options);
     await sim.node("b");
     await sim.whole();
+    await sim.clock.runUntil(() => node.cluster.ready);
     sim.hub.partition([["b"]], { cut: true });
     return { sim, node };
   }
@@ -1406,6 +1407,24 @@ describe("a node on which too many channel requests wait", () => {
     expect([answered, requestLoad.take(0, 2_000)]).toEqual([8_000, false]);
     await sim.clock.advance(10_000);
     expect(requestLoad.take(0, 2_000)).toBe(true);
+    await sim.stop();
+  });
+
+  test("a client cannot keep joining and leaving while 2,000 of its subscriptions wait for a peer", async () => {
+    const { sim, node } = await withSilentPeer();
+    const [eve, ann] = [clientOf(node, "eve"), clientOf(node, "ann")];
+    const subscribe = (client: ClientChannels, name: string): Promise<string> =>
+      codeOf(client.answer(request(TOPIC.subscribe, PAYLOADS.subscribe(name))));
+    const granted = [subscribe(eve, "home")];
+    for (const name of names(1_999)) {
+      granted.push(subscribe(eve, name));
+      await sim.clock.advance(1);
+      await eve.answer(request(TOPIC.unsubscribe, name));
+    }
+    expect(await sim.settle(subscribe(eve, "news"))).toBe("handler-failed");
+    granted.push(subscribe(eve, "home"), subscribe(ann, "news"));
+    expect(new Set(await sim.settle(Promise.all(granted)))).toEqual(new Set(["resolved"]));
+    expect(await sim.settle(subscribe(eve, "news"))).toBe("resolved");
     await sim.stop();
   });
 

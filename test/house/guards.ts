@@ -891,6 +891,14 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a node rests between long member lists, so that it can accept new clients",
   },
   {
+    harm: "one client that joins and leaves fills a slow link, so that everybody's subscriptions wait",
+    file: "src/server/peer_waits.ts",
+    guard: "this.#waits.size >= this.#load.firstShare",
+    instead: "false",
+    testFile: "test/channel/bad_input.test.ts",
+    testName: "a client cannot keep joining and leaving while 2,000 of its subscriptions wait for a peer",
+  },
+  {
     harm: "the members of two large channels fill a node's memory by asking for the member lists",
     file: "src/channel/member_lists.ts",
     guard: "this.#turns.set(name, turn);",
