@@ -1,6 +1,6 @@
 import { personOf } from "../client_protocol.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deadlines } from "../lib/deadlines.ts";
+import { type Deadline, Deadlines } from "../lib/deadlines.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { NONE } from "../lib/id_index.ts";
 import { NameMap } from "../lib/name_map.ts";
@@ -22,12 +22,17 @@ const SEPARATOR = "\0";
  * Tells the other nodes not to wait for the member to reconnect.
  */
 const LEFT = "left";
+/** How long a watch without listeners is kept for each member of its channel, and at most, in ms. */
+const UNWATCHED_MS_PER_MEMBER = 10;
+const UNWATCHED_MS_MAX = 10_000;
 
 type PresenceListener = (event: "join" | "leave", member: Member) => void;
 
 interface Watch {
   readonly attendance: Attendance;
   readonly listeners: Set<PresenceListener>;
+  /** The watch's latest entry in `Presence.#unwatched`. */
+  end?: Deadline<string>;
 }
 
 /**
@@ -47,8 +52,8 @@ export class Presence {
   /** The channels that this process watches for `join` and `leave` events. */
   readonly #watches = new NameMap<Watch>();
   /**
-   * Ends a watch in a later turn if it still has no listener. Starting a watch reads all members, so clients
-   * could otherwise block the node by subscribing and unsubscribing many times in one turn.
+   * Ends a watch that has had no listener for a while. Starting a watch reads all members, so a client could
+   * otherwise keep the node busy by subscribing and unsubscribing again and again.
    */
   readonly #unwatched: Deadlines<string>;
   /** The people for whom this node has emitted `leave` while starting. Undefined once the node has joined. */
@@ -73,9 +78,7 @@ export class Presence {
     this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
       this.#watches.get(channel)?.attendance.leaveIfGone(member);
     });
-    this.#unwatched = new Deadlines(clock, (channel) => {
-      if (this.#watches.get(channel)?.listeners.size === 0) this.#watches.delete(channel);
-    });
+    this.#unwatched = new Deadlines(clock, (channel) => void this.#watches.delete(channel));
     claims.onChange((change) => this.#changed(change));
   }
 
@@ -150,11 +153,13 @@ export class Presence {
       });
       this.#watches.set(channel, watch = { attendance, listeners });
     }
+    if (watch.end !== undefined) this.#unwatched.cancel(watch.end);
     const { listeners } = watch;
     listeners.add(listener);
     return () => {
-      if (!listeners.delete(listener) || listeners.size > 0) return;
-      if (this.#watches.has(channel)) this.#unwatched.add(channel, this.#clock.now());
+      if (!listeners.delete(listener) || listeners.size > 0 || !this.#watches.has(channel)) return;
+      const keepMs = Math.min(this.countOf(channel) * UNWATCHED_MS_PER_MEMBER, UNWATCHED_MS_MAX);
+      watch.end = this.#unwatched.add(channel, this.#clock.now() + keepMs);
     };
   }
 

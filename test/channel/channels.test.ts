@@ -1266,7 +1266,7 @@ describe("members", () => {
     const eve = a.connectSdk("eve");
     await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
-    await sim.clock.advance(10);
+    await sim.clock.advance(100);
     // Tracking without listeners has no visible effect, so the test counts the calls.
     const { present } = Attendance.prototype;
     let tracked = 0;
@@ -1295,6 +1295,29 @@ describe("members", () => {
       Attendance.prototype.present = present;
     }
     expect(read).toBe(1);
+  });
+
+  test("a node remembers the members of a large channel for some seconds after its last watcher has gone", async () => {
+    await using it = await world(ROOMS);
+    const { sim, a } = it;
+    const room = a.cluster.channel("room:1");
+    const ids = Array.from({ length: 500 }, (_, index) => `member-${index}`);
+    for (const id of ids) a.connect(id);
+    await sim.settle(Promise.all(ids.map((id) => room.add(id))));
+    const { present } = Attendance.prototype;
+    const reads: number[] = [];
+    try {
+      for (const pauseMs of [0, 3_000, 3_000, 3_000, 6_000]) {
+        await sim.clock.advance(pauseMs);
+        let read = 0;
+        Attendance.prototype.present = () => void read++;
+        room.on("join", () => {})();
+        reads.push(read);
+      }
+    } finally {
+      Attendance.prototype.present = present;
+    }
+    expect(reads).toEqual([500, 0, 0, 0, 500]);
   });
 
   test("listeners get `join` before `leave`, even if the first `join` listener unregisters the connection", async () => {

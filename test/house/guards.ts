@@ -910,7 +910,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients block a node by repeatedly starting and ending the only watch of a large channel",
     file: "src/channel/presence.ts",
-    guard: "this.#unwatched.add(channel, this.#clock.now());",
+    guard: "watch.end = this.#unwatched.add(channel, this.#clock.now() + keepMs);",
     instead: "this.#watches.delete(channel);",
     testFile: "test/channel/channels.test.ts",
     testName: "a node reads a channel's members once per turn, however often its only watcher comes and goes",
