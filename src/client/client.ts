@@ -30,6 +30,8 @@ import type { ChannelFrame, ServerConnection } from "./server_connection.ts";
 const SUBSCRIBE_MS = 1;
 /** A connection that has lasted this many milliseconds resets the reconnect backoff. */
 const STABLE_MS = 5_000;
+/** How often an offline client checks whether it is online again. In a worker, Chromium sends no event for that. */
+const OFFLINE_CHECK_MS = 1_000;
 /** The client stops reconnecting after these errors, because a new attempt would fail in the same way. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["unauthorized", "unsupported", "malformed", "invalid-option"]);
 const FROZEN = "the browser has frozen the page";
@@ -388,9 +390,15 @@ export class Client implements FlotillaClient {
     const attempt = ++this.#attempts;
     this.#events.emit("reconnecting", { attempt, delayMs, reason });
     if (isObsolete()) return;
-    this.#pause = this.#settings.clock.timer(Math.ceil(delayMs), () => {
+    this.#tryAfter(Math.ceil(delayMs));
+  }
+
+  /** Starts an attempt after `delayMs`, or once this machine is online again. */
+  #tryAfter(delayMs: number): void {
+    this.#pause = this.#settings.clock.timer(delayMs, () => {
       this.#pause = undefined;
       if (this.#dialler.isAnyHomeReachable) void this.#try();
+      else this.#tryAfter(OFFLINE_CHECK_MS);
     });
   }
 

@@ -1,3 +1,4 @@
+import { ABNORMAL } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode } from "../lib/errors.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
 import type { ClientClose, ClientSettings } from "./contract.ts";
@@ -10,6 +11,8 @@ const REDIRECTS_MAX = 5;
 
 /** The handshake of an abandoned connection attempt may still reach the server within this many ms. */
 const LATE_HANDSHAKE_MS = 60_000;
+/** The codes with which an attempt fails if the server has not closed it. 0 means that the runtime gave no code. */
+const NO_CLOSE_FRAME = [0, ABNORMAL];
 
 /**
  * Chooses the URL for each new connection. A redirect from a draining node comes first. Otherwise the client
@@ -28,6 +31,11 @@ export class Dialler {
   #redirects = 0;
   /** The times at which recent attempts timed out or were aborted, oldest first. */
   #abandonedAt: number[] = [];
+  /**
+   * When an attempt last ended without a close frame. All such attempts count as one abandoned attempt, because an
+   * outage causes many of them, and a browser does not reveal whether the server has got the handshake.
+   */
+  #brokenAt = -Infinity;
 
   constructor(homes: readonly URL[], settings: ClientSettings) {
     this.#homes = homes;
@@ -63,7 +71,10 @@ export class Dialler {
    * replace the client's live connection. The close code 4409 then does not mean that another client has the id.
    */
   blameAbandonedAttempt(): boolean {
-    return this.#recentlyAbandoned().shift() !== undefined;
+    if (this.#recentlyAbandoned().shift() !== undefined) return true;
+    const isRecent = this.#brokenAt > this.#settings.clock.now() - LATE_HANDSHAKE_MS;
+    this.#brokenAt = -Infinity;
+    return isRecent;
   }
 
   #recentlyAbandoned(): number[] {
@@ -87,6 +98,9 @@ export class Dialler {
           this.#recentlyAbandoned().push(this.#settings.clock.now());
         }
         const close = closeOf(thrown);
+        if (close !== undefined && NO_CLOSE_FRAME.includes(close.code)) {
+          this.#brokenAt = this.#settings.clock.now();
+        }
         const next = close === undefined ? undefined : afterClose(close, url);
         if (next?.kind === "redirect" && this.redirect(next.url)) continue;
         this.#home = (this.#home + 1) % this.#homes.length;

@@ -128,6 +128,19 @@ describe("when the browser goes offline", () => {
     client.close();
   });
 
+  test("a client in a worker reconnects, although Chromium sends no event `online` there", async () => {
+    const [clock, node] = [new SimClock(), new FakeNode()];
+    await using client = await connect("ws://node.test/ws", { WebSocket: node.WebSocket, clock });
+    await clock.advance(10);
+    define({ navigator: { onLine: false } });
+    node.sockets[0]?.lose(1006);
+    await clock.advance(60_000);
+    expect(node.sockets.length).toBe(1);
+    define({ navigator: { onLine: true } });
+    await clock.advance(1_000);
+    expect(client.connected).toBe(true);
+  });
+
   test.each(["ws://localhost:8080/ws", "ws://app.localhost/ws", "ws://127.0.0.1/ws", "ws://[::1]:8080/ws"])(
     "if its node is on this machine (%s), a client stays connected when the browser goes offline, and can even reconnect while the browser is offline",
     async (url) => {
@@ -222,6 +235,11 @@ describe("when a handshake stalls in the network", () => {
     await clock.advance(1);
     if (end === "reconnect()") client.reconnect();
     await clock.advance(ms);
+    return await replace(client, node, clock);
+  }
+
+  /** Closes the client's sockets with 4409 until it ends. Returns how many of these closes it has survived. */
+  async function replace(client: FlotillaClient, node: FakeNode, clock: SimClock): Promise<number> {
     let survived = -1;
     for (; client.connected && survived < 3; survived++) {
       node.sockets.at(-1)?.lose(4409, "replaced");
@@ -234,6 +252,25 @@ describe("when a handshake stalls in the network", () => {
   test.each(["timeout", "reconnect()"] as const)(
     "a client reconnects once after 4409, because an attempt that ended by %s may have arrived late",
     async (end) => expect(await replacementsSurvived(end, 1_000)).toBe(1),
+  );
+
+  test.each([
+    { code: 1006, ms: 1_000, survived: 1 },
+    { code: 1006, ms: 62_000, survived: 0 },
+    { code: 1013, ms: 1_000, survived: 0 },
+  ])(
+    "attempts that broke off may have arrived late, but together they excuse only one 4409: %j",
+    async ({ code, ms, survived }) => {
+      const clock = new SimClock();
+      const node: FakeNode = new FakeNode((socket) =>
+        node.sockets.slice(1, 4).includes(socket) ? socket.lose(code) : welcome(socket)
+      );
+      const client = await node.connect({ reconnect: true, reconnectDelayMs: 1, clock });
+      await clock.advance(1);
+      client.reconnect();
+      await clock.advance(ms);
+      expect(await replace(client, node, clock)).toBe(survived);
+    },
   );
 
   test("4409 is final again a minute after the abandoned attempt", async () => {
