@@ -455,6 +455,11 @@ export class Channels {
     return this.#context.directory.joining ? this.#context.joined().then(confirmed) : confirmed();
   }
 
+  /** Returns how many members channel `name` has in the whole cluster, or 0 if it has no `presence`. */
+  presenceCount(name: string): number {
+    return this.#audiences.presenceOf(name)?.count() ?? 0;
+  }
+
   /** Whether a connection of this node is subscribed to channel `name`. */
   isSubscribed(connectionId: string, name: string): boolean {
     return this.#audiences.includes(channelAudience(name), connectionId);

@@ -447,8 +447,9 @@ export class ClientChannels {
   /** Ends the client's subscription. If `isFinal` is false, the `leave` event waits for the grace period. */
   #unsubscribe(channel: string, isFinal = true): void {
     this.#subscribed.delete(channel);
-    if (!this.#serving.channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
-    (this.#leaves ??= new RecentLeaves(this.#serving.clock)).add(channel);
+    const { channels, clock } = this.#serving;
+    if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
+    (this.#leaves ??= new RecentLeaves(clock)).add(channel, channels.presenceCount(channel));
   }
 
   /** See `ConnectionSink.removedFrom`. */

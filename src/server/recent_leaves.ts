@@ -7,16 +7,24 @@ import { OrderedNameMap } from "../lib/name_map.ts";
  */
 const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
+/**
+ * If the channels that a client leaves within `PERIOD_MS` have this many members in total, the client must wait
+ * before it subscribes to any of them again. It waits one period for each multiple, up to `PERIODS_MAX`.
+ */
+const MEMBERS_MAX = 20_000;
+const PERIODS_MAX = 5;
 
 /**
  * Throttles a client that repeatedly joins and leaves a channel. With presence, every join and leave is sent
- * to all nodes and members. A flood of these events could get members on slow networks disconnected with
- * 4008.
+ * to all nodes and members. A flood of these events could keep the nodes busy, and delay the messages of members
+ * on slow networks.
  */
 export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
-  /** For each channel, how often the client has left it in the current period. A period lasts `PERIOD_MS`. */
+  /** For each channel, how often the client has left it since the last `clear()`. */
   readonly #counts = new OrderedNameMap<number>();
+  /** How many members these leaves were announced to, less `MEMBERS_MAX` for each period that has ended. */
+  #members = 0;
   /** Fires at the end of the current period. */
   #timer: Timer | undefined;
   #pause: PromiseWithResolvers<void> | undefined;
@@ -25,20 +33,30 @@ export class RecentLeaves {
     this.#clock = clock;
   }
 
-  add(channel: string): void {
+  /** Records a leave that is announced to this many `members`. */
+  add(channel: string, members: number): void {
     this.#counts.set(channel, (this.#counts.get(channel) ?? 0) + 1);
-    this.#timer ??= this.#clock.timer(PERIOD_MS, () => this.clear());
+    this.#members = Math.min(this.#members + members, PERIODS_MAX * MEMBERS_MAX);
+    this.#timer ??= this.#clock.timer(PERIOD_MS, () => this.#endPeriod());
+  }
+
+  #endPeriod(): void {
+    this.#members -= MEMBERS_MAX;
+    if (this.#members < MEMBERS_MAX) this.clear();
+    else this.#timer = this.#clock.timer(PERIOD_MS, () => this.#endPeriod());
   }
 
   /** Resolves when the client may subscribe to `channel` again. Returns undefined if it may do so now. */
   pauseFor(channel: string): Promise<void> | undefined {
-    if ((this.#counts.get(channel) ?? 0) < LEAVES_MAX) return undefined;
+    const leavesMax = this.#members < MEMBERS_MAX ? LEAVES_MAX : 1;
+    if ((this.#counts.get(channel) ?? 0) < leavesMax) return undefined;
     return (this.#pause ??= Promise.withResolvers()).promise;
   }
 
   /** Forgets how often the client has left each channel, and lets its delayed subscriptions proceed. */
   clear(): void {
     this.#counts.clear();
+    this.#members = 0;
     this.#timer?.cancel();
     this.#pause?.resolve();
     this.#timer = this.#pause = undefined;

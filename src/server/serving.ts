@@ -109,6 +109,7 @@ export interface Serving {
     | "infoJobs"
     | "isFull"
     | "isSubscribed"
+    | "presenceCount"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

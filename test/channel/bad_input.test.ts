@@ -27,6 +27,7 @@ import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
+import { RecentLeaves } from "../../src/server/recent_leaves.ts";
 import type { RouteOptions } from "../../src/server/serving.ts";
 import { RawClient } from "../server/raw_client.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -610,6 +611,43 @@ describe("a client", () => {
     expect((await node.cluster.channel("room").members()).length).toBe(2);
     await sim.stop();
   });
+
+  test("a client that keeps leaving several large rooms must wait before it enters them again", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { "*": { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    const rooms = Array.from({ length: 8 }, (_, index) => `${index}`);
+    const ids = Array.from({ length: 500 }, (_, index) => `member-${index}`);
+    for (const id of ids) node.connect(id);
+    await sim.settle(
+      Promise.all(rooms.flatMap((room) => ids.map((id) => node.cluster.channel(room).add(id)))),
+    );
+    const mallory = clientOf(node, "mallory");
+    const secondsToEnter = async (room: string): Promise<number> => {
+      const startedAt = sim.clock.now();
+      await sim.settle(mallory.subscribe(room));
+      return Math.round((sim.clock.now() - startedAt) / 1_000);
+    };
+    // Each round leaves 4,000 members behind, so the fifth round reaches the limit.
+    for (let round = 0; round < 5; round++) {
+      for (const room of rooms) expect(await secondsToEnter(room)).toBe(0);
+      for (const room of rooms) await mallory.answer(request(TOPIC.unsubscribe, room));
+    }
+    expect([await secondsToEnter("other"), await secondsToEnter("0")]).toEqual([0, 1]);
+    await sim.stop();
+  });
+
+  test.each([[39_999, 1], [40_000, 2], [1_000_000, 5]])(
+    "after leaving a room of %i, a client waits %i s to enter it again",
+    async (members, seconds) => {
+      const clock = new SimClock();
+      const leaves = new RecentLeaves(clock);
+      leaves.add("room", members);
+      const endedAt = leaves.pauseFor("room")?.then(() => clock.now());
+      await clock.advance(10_000);
+      expect(await endedAt).toBe(seconds * 1_000);
+    },
+  );
 
   test("a node answers only one of a client's members() calls per event loop turn", async () => {
     const sim = new SimCluster(3);

@@ -918,7 +918,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
-    guard: "< LEAVES_MAX",
+    guard: "< leavesMax",
     instead: "< Infinity",
     testFile: "test/channel/bad_input.test.ts",
     testName:

@@ -139,6 +139,7 @@ export class FakeCluster implements ServedCluster {
         paceWatch: () => Promise.resolve(),
         paceClose: (_connectionId, unregister) => unregister(),
         unsubscribe: () => false,
+        presenceCount: withoutChannels,
         revoke: withoutChannels,
         publish: withoutChannels,
         membersJson: withoutChannels,
