@@ -449,7 +449,9 @@ export class ClientChannels {
     this.#subscribed.delete(channel);
     const { channels, clock } = this.#serving;
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
-    (this.#leaves ??= new RecentLeaves(clock)).add(channel, channels.presenceCount(channel));
+    // A leave with a grace period is not announced yet. If it delayed the SDK's retry, it would be.
+    const members = isFinal ? channels.presenceCount(channel) : 0;
+    (this.#leaves ??= new RecentLeaves(clock)).add(channel, members);
   }
 
   /** See `ConnectionSink.removedFrom`. */

@@ -637,6 +637,26 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a client that has lost large rooms because authorize failed may enter them again at once", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a", { channels: { room: { presence: true } } });
+    await sim.clock.runUntil(() => node.cluster.ready);
+    node.cluster.serving.channels.presenceCount = () => 100_000;
+    let isDown = true;
+    const ann = clientOf(
+      node,
+      "ann",
+      ({ action }) => action === "presence" && isDown ? Promise.reject(new Error("down")) : true,
+    );
+    await sim.settle(ann.subscribe("room"));
+    expect(await sim.settle(codeOf(ann.subscribe("room", true)))).toBe("handler-failed");
+    isDown = false;
+    const startedAt = sim.clock.now();
+    await sim.settle(ann.subscribe("room", true));
+    expect(sim.clock.now() - startedAt).toBeLessThan(100);
+    await sim.stop();
+  });
+
   test.each([[39_999, 1], [40_000, 2], [1_000_000, 5]])(
     "after leaving a room of %i, a client waits %i s to enter it again",
     async (members, seconds) => {
