@@ -254,13 +254,10 @@ describe("when a handshake stalls in the network", () => {
     async (end) => expect(await replacementsSurvived(end, 1_000)).toBe(1),
   );
 
-  test.each([
-    { code: 1006, ms: 1_000, survived: 1 },
-    { code: 1006, ms: 62_000, survived: 0 },
-    { code: 1013, ms: 1_000, survived: 0 },
-  ])(
-    "attempts that broke off may have arrived late, but together they excuse only one 4409: %j",
-    async ({ code, ms, survived }) => {
+  // An attempt that ends without a close frame may have arrived late.
+  test.each([[1006, 1_000, 1], [1006, 62_000, 0], [1013, 1_000, 0]])(
+    "after three attempts that ended with %i, and %i ms, a client survives %i closes with 4409",
+    async (code, ms, survived) => {
       const clock = new SimClock();
       const node: FakeNode = new FakeNode((socket) =>
         node.sockets.slice(1, 4).includes(socket) ? socket.lose(code) : welcome(socket)
