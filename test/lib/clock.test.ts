@@ -29,6 +29,9 @@ describe("systemClock", () => {
   });
 });
 
+/** The total time for which `readsDuring()` has blocked on purpose, in ms. */
+let workedMs = 0;
+
 /**
  * Returns how often a socket is read while `run` works. Each `step()` writes to that socket and blocks for 10 ms. Then
  * other code fills the next three turns, as a database client or a TLS socket may.
@@ -42,6 +45,7 @@ async function readsDuring(run: (step: () => void) => Promise<unknown>): Promise
   receiver.on("data", () => reads++);
   function work(ms: number, turnsLeft: number): void {
     for (const until = systemClock.now() + ms; systemClock.now() < until;);
+    workedMs += ms;
     if (turnsLeft > 0) setImmediate(work, 2, turnsLeft - 1);
   }
   await run(() => {
@@ -55,8 +59,8 @@ async function readsDuring(run: (step: () => void) => Promise<unknown>): Promise
 }
 
 describe("a node reads its sockets", () => {
-  const newNode = (): ServableCluster =>
-    createCluster({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
+  const newNode = (options: { clock?: Clock } = {}): ServableCluster =>
+    createCluster({ nodeId: "a", dev: true, raft: false, logger: silentLogger, ...options });
 
   test("between the turns of a long job", async () => {
     const jobs = new PacedJobs(newNode().serving.clock, 1);
@@ -79,7 +83,8 @@ describe("a node reads its sockets", () => {
   });
 
   test("during a burst of publications", async () => {
-    const cluster = newNode();
+    // On a busy machine, real time would make the pauses look long, and the node would then skip some of them.
+    const cluster = newNode({ clock: { ...systemClock, now: () => workedMs } });
     await cluster.start();
     let onSend = (): void => {};
     for (let id = 0; id < 400; id++) {
