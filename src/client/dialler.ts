@@ -1,5 +1,5 @@
 import { ABNORMAL } from "../lib/close_codes.ts";
-import { FlotillaError, hasCode } from "../lib/errors.ts";
+import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
 import type { ClientClose, ClientSettings } from "./contract.ts";
 import { isReachable } from "./network.ts";
@@ -104,11 +104,14 @@ export class Dialler {
         const next = close === undefined ? undefined : afterClose(close, url);
         if (next?.kind === "redirect" && this.redirect(next.url)) continue;
         this.#home = (this.#home + 1) % this.#homes.length;
-        // Another URL may work after these two errors.
-        const mayHelp = hasCode(thrown, "node-lost") || hasCode(thrown, "timeout");
-        if (!mayHelp || ++failures >= this.#homes.length) throw thrown;
+        const error = this.#isAtHome(url) || signal?.aborted ? thrown : asTemporary(thrown);
+        if (!isTemporary(error) || ++failures >= this.#homes.length) throw error;
       }
     }
+  }
+
+  #isAtHome({ origin }: URL): boolean {
+    return this.#homes.some((home) => home.origin === origin);
   }
 
   /**
@@ -125,6 +128,19 @@ export class Dialler {
     for (const [name, value] of Object.entries(await query?.() ?? {})) complete.searchParams.set(name, value);
     return complete;
   }
+}
+
+/** Whether a later attempt, or one at another URL, may succeed after this error. */
+function isTemporary(thrown: unknown): boolean {
+  return hasCode(thrown, "node-lost") || hasCode(thrown, "timeout");
+}
+
+/**
+ * Keeps a failed redirect from ending the client. The client's own URLs may still work: the browser may have sent no
+ * cookie to the other host, or the page's Content-Security-Policy may forbid that host.
+ */
+function asTemporary(thrown: unknown): unknown {
+  return isTemporary(thrown) ? thrown : new FlotillaError("node-lost", reasonOf(thrown), { cause: thrown });
 }
 
 /**

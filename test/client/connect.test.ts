@@ -252,6 +252,39 @@ describe("query", () => {
   });
 });
 
+describe("when a redirect fails in a way that would end the client", () => {
+  /** Redirects a client to `target`, and returns the hosts of its sockets and whether it is connected afterwards. */
+  async function afterRedirect(target: string): Promise<[string[], boolean]> {
+    const clock = new SimClock();
+    const node = new FakeNode((socket) =>
+      socket.url.includes("/refuses") ? socket.lose(4001, "unauthorized") : welcome(socket)
+    );
+    class WebSocket extends node.WebSocket {
+      constructor(url: string, protocols: string[]) {
+        if (url.includes("/forbidden")) throw new Error("The operation is insecure.");
+        super(url, protocols);
+      }
+    }
+    await using client = await node.connect({ reconnect: true, clock, WebSocket });
+    await clock.advance(1);
+    node.sockets[0]?.lose(1001, JSON.stringify({ redirect: target }));
+    await clock.advance(5_000);
+    return [node.sockets.map(({ url }) => new URL(url).host), client.connected];
+  }
+
+  test("the client returns to its own URL if the page's policy forbids the other host", async () => {
+    expect(await afterRedirect("ws://b.test/forbidden")).toEqual([["node.test", "node.test"], true]);
+  });
+
+  test("the client returns to its own URL if the other host refuses it, as it does without the cookie", async () => {
+    expect(await afterRedirect("ws://b.test/refuses")).toEqual([["node.test", "b.test", "node.test"], true]);
+  });
+
+  test("the client ends if its own host refuses it", async () => {
+    expect(await afterRedirect("ws://node.test/refuses")).toEqual([["node.test", "node.test"], false]);
+  });
+});
+
 test("a client follows a redirect even to a node that has already refused it many times", async () => {
   let refusals = 0;
   const node = new FakeNode((socket) => {
