@@ -1,4 +1,5 @@
-import type { Clock, Timer } from "./clock.ts";
+import { type Clock, sleep, type Timer } from "./clock.ts";
+import { NEEDS_IDLE_TIME, TurnPauses } from "./server_clock.ts";
 
 /** The length of a rest, as a share of the time that the work has taken since the previous rest. */
 const REST_SHARE = 0.25;
@@ -13,13 +14,15 @@ const REST_MS_MAX = 100;
  * All jobs that share an instance rest at the same time. Otherwise, they would work during each other's rests.
  */
 export class Rests {
-  readonly #clock: Pick<Clock, "now" | "timer">;
+  readonly #clock: Clock;
+  readonly #turnPauses: TurnPauses;
   #workMs = 0;
   /** During a rest: the callbacks of the timers that wait for its end. */
   #resting: Set<() => void> | undefined;
 
-  constructor(clock: Pick<Clock, "now" | "timer">) {
+  constructor(clock: Clock) {
     this.#clock = clock;
+    this.#turnPauses = new TurnPauses(clock);
   }
 
   /** Calls `work`, and lengthens the next rest in proportion to its time. */
@@ -51,7 +54,9 @@ export class Rests {
     // A timer cannot wait for less than 1 ms. Such short work also leaves enough turns for new clients.
     if (restMs < 1) return undefined;
     const resting = new Set<() => void>();
-    this.#clock.timer(restMs, () => {
+    // A rest ends the chain of timers that `serverClock` would pause, so it must include that pause.
+    const pause = NEEDS_IDLE_TIME && this.#turnPauses.isDue && this.#turnPauses.pause();
+    void Promise.all([sleep(this.#clock, restMs), pause]).then(() => {
       this.#resting = undefined;
       for (const fire of resting) fire();
     });

@@ -5,7 +5,8 @@ import { createCluster, type ServableCluster, silentLogger } from "../../mod.ts"
 import { type Clock, sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { LoopPauses } from "../../src/lib/loop_pauses.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
-import { PAUSE_TURNS, pausingClock, TurnPauses } from "../../src/lib/server_clock.ts";
+import { Rests } from "../../src/lib/rests.ts";
+import { NEEDS_IDLE_TIME, PAUSE_TURNS, pausingClock, TurnPauses } from "../../src/lib/server_clock.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 
 describe("systemClock", () => {
@@ -129,6 +130,18 @@ describe("on Deno, the clock of a node", () => {
       }
     }
   }
+
+  test("a rest lasts until the sockets have been checked, even if other work fills its time", async () => {
+    const manual = new ManualClock();
+    const rests = new Rests(manual);
+    let hasFired = false;
+    rests.timed(() => manual.work(20));
+    rests.timer(0, () => hasFired = true);
+    await manual.turns(PAUSE_TURNS, 25);
+    expect(hasFired).toBe(!NEEDS_IDLE_TIME);
+    await manual.turns(2);
+    expect(hasFired).toBe(true);
+  });
 
   test("pauses only the 0 ms timers that continue a long chain, and can still cancel them", async () => {
     const manual = new ManualClock();
