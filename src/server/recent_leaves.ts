@@ -8,11 +8,13 @@ import { OrderedNameMap } from "../lib/name_map.ts";
 const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
 /**
- * If the channels that a client leaves within `PERIOD_MS` have this many members in total, the client must wait
- * before it subscribes to any of them again. It waits one period for each multiple, up to `PERIODS_MAX`.
+ * A client's leaves are costly once its channels had this many members in total within `PERIOD_MS`. They stay
+ * costly for one period for each multiple, up to `PERIODS_MAX`.
  */
 const MEMBERS_MAX = 20_000;
 const PERIODS_MAX = 5;
+/** Replaces `LEAVES_MAX` while leaves are costly. A page that renders again may leave all its channels once. */
+const LEAVES_MAX_WHEN_COSTLY = 2;
 
 /**
  * Throttles a client that repeatedly joins and leaves a channel. With presence, every join and leave is sent
@@ -48,7 +50,7 @@ export class RecentLeaves {
 
   /** Resolves when the client may subscribe to `channel` again. Returns undefined if it may do so now. */
   pauseFor(channel: string): Promise<void> | undefined {
-    const leavesMax = this.#members < MEMBERS_MAX ? LEAVES_MAX : 1;
+    const leavesMax = this.#members < MEMBERS_MAX ? LEAVES_MAX : LEAVES_MAX_WHEN_COSTLY;
     if ((this.#counts.get(channel) ?? 0) < leavesMax) return undefined;
     return (this.#pause ??= Promise.withResolvers()).promise;
   }

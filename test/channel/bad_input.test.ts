@@ -648,8 +648,10 @@ describe("a client", () => {
       "ann",
       ({ action }) => action === "presence" && isDown ? Promise.reject(new Error("down")) : true,
     );
-    await sim.settle(ann.subscribe("room"));
-    expect(await sim.settle(codeOf(ann.subscribe("room", true)))).toBe("handler-failed");
+    for (let round = 0; round < 2; round++) {
+      await sim.settle(ann.subscribe("room"));
+      expect(await sim.settle(codeOf(ann.subscribe("room", true)))).toBe("handler-failed");
+    }
     isDown = false;
     const startedAt = sim.clock.now();
     await sim.settle(ann.subscribe("room", true));
@@ -658,11 +660,14 @@ describe("a client", () => {
   });
 
   test.each([[39_999, 1], [40_000, 2], [1_000_000, 5]])(
-    "after leaving a room of %i, a client waits %i s to enter it again",
+    "after leaves that reach %i members, a client waits %i s to enter a room that it has left twice",
     async (members, seconds) => {
       const clock = new SimClock();
       const leaves = new RecentLeaves(clock);
       leaves.add("room", members);
+      // A page that renders again leaves its channels once, and enters them again.
+      expect(leaves.pauseFor("room")).toBeUndefined();
+      leaves.add("room", 0);
       const endedAt = leaves.pauseFor("room")?.then(() => clock.now());
       await clock.advance(10_000);
       expect(await endedAt).toBe(seconds * 1_000);
