@@ -92,7 +92,7 @@ export class Dialler {
       const url = this.#redirect ?? home;
       this.#redirect = undefined;
       try {
-        return await openConnection(url, this.#withQuery(url, home), this.#settings, signal);
+        return await openConnection(url, this.#withCredentials(url, home), this.#settings, signal);
       } catch (thrown) {
         if (signal?.aborted || hasCode(thrown, "timeout")) {
           this.#recentlyAbandoned().push(this.#settings.clock.now());
@@ -117,11 +117,15 @@ export class Dialler {
   /**
    * Returns `url` with the query parameters of `home` (a URL passed to `connect()`) and of the `query` option
    * added, so that credentials survive a redirect. For parameters with the same name, `query` overrides
-   * `url`, and `url` overrides `home`.
+   * `url`, and `url` overrides `home`. The user name and password of `home` are kept only for the same origin.
    */
-  async #withQuery(url: URL, home: URL): Promise<URL> {
+  async #withCredentials(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;
     const complete = new URL(url);
+    if (url.origin === home.origin && url.username === "") {
+      complete.username = home.username;
+      complete.password = home.password;
+    }
     for (const [name, value] of home.searchParams) {
       if (!url.searchParams.has(name)) complete.searchParams.append(name, value);
     }

@@ -285,6 +285,18 @@ describe("when a redirect fails in a way that would end the client", () => {
   });
 });
 
+test.each([["node.test", "ann:secret@"], ["b.test", ""]])(
+  "a redirect keeps the URL's password only on the same host: %s",
+  async (host, credentials) => {
+    const [clock, node] = [new SimClock(), new FakeNode()];
+    await using client = await connect("ws://ann:secret@node.test/ws", { clock, WebSocket: node.WebSocket });
+    await clock.advance(1);
+    onlySocket(node).lose(1001, JSON.stringify({ redirect: `ws://${host}/ws` }));
+    await clock.advance(1);
+    expect([client.connected, node.sockets[1]?.url]).toEqual([true, `ws://${credentials}${host}/ws`]);
+  },
+);
+
 test("a client follows a redirect even to a node that has already refused it many times", async () => {
   let refusals = 0;
   const node = new FakeNode((socket) => {
