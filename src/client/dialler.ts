@@ -36,6 +36,8 @@ export class Dialler {
    * outage causes many of them, and a browser does not reveal whether the server has got the handshake.
    */
   #brokenAt = -Infinity;
+  /** When such an attempt was last blamed. Behind a faulty balancer, two pages could otherwise take turns forever. */
+  #brokenBlamedAt = -Infinity;
 
   constructor(homes: readonly URL[], settings: ClientSettings) {
     this.#homes = homes;
@@ -72,9 +74,12 @@ export class Dialler {
    */
   blameAbandonedAttempt(): boolean {
     if (this.#recentlyAbandoned().shift() !== undefined) return true;
-    const isRecent = this.#brokenAt > this.#settings.clock.now() - LATE_HANDSHAKE_MS;
-    this.#brokenAt = -Infinity;
-    return isRecent;
+    const now = this.#settings.clock.now();
+    if (now - this.#brokenAt >= LATE_HANDSHAKE_MS || now - this.#brokenBlamedAt < LATE_HANDSHAKE_MS) {
+      return false;
+    }
+    this.#brokenBlamedAt = now;
+    return true;
   }
 
   #recentlyAbandoned(): number[] {
@@ -104,27 +109,29 @@ export class Dialler {
         const next = close === undefined ? undefined : afterClose(close, url);
         if (next?.kind === "redirect" && this.redirect(next.url)) continue;
         this.#home = (this.#home + 1) % this.#homes.length;
-        const error = this.#isAtHome(url) || signal?.aborted ? thrown : asTemporary(thrown);
+        const error = this.#homeOf(url) !== undefined || signal?.aborted ? thrown : asTemporary(thrown);
         if (!isTemporary(error) || ++failures >= this.#homes.length) throw error;
       }
     }
   }
 
-  #isAtHome({ origin }: URL): boolean {
-    return this.#homes.some((home) => home.origin === origin);
+  /** Returns the first configured URL that has the same origin as the given one. */
+  #homeOf({ origin }: URL): URL | undefined {
+    return this.#homes.find((home) => home.origin === origin);
   }
 
   /**
    * Returns `url` with the query parameters of `home` (a URL passed to `connect()`) and of the `query` option
    * added, so that credentials survive a redirect. For parameters with the same name, `query` overrides
-   * `url`, and `url` overrides `home`. The user name and password of `home` are kept only for the same origin.
+   * `url`, and `url` overrides `home`. A redirect gets the password of the configured URL with the same origin.
    */
   async #withCredentials(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;
     const complete = new URL(url);
-    if (url.origin === home.origin && url.username === "") {
-      complete.username = home.username;
-      complete.password = home.password;
+    const same = this.#homeOf(url);
+    if (same !== undefined && !this.#homes.includes(url) && url.username === "") {
+      complete.username = same.username;
+      complete.password = same.password;
     }
     for (const [name, value] of home.searchParams) {
       if (!url.searchParams.has(name)) complete.searchParams.append(name, value);

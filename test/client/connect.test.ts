@@ -285,11 +285,14 @@ describe("when a redirect fails in a way that would end the client", () => {
   });
 });
 
-test.each([["node.test", "ann:secret@"], ["b.test", ""]])(
-  "a redirect keeps the URL's password only on the same host: %s",
+test.each([["node.test", "ann:secret@"], ["c.test", "ann:other@"], ["b.test", ""]])(
+  "a redirect gets only the password that connect() was given for its host: %s",
   async (host, credentials) => {
     const [clock, node] = [new SimClock(), new FakeNode()];
-    await using client = await connect("ws://ann:secret@node.test/ws", { clock, WebSocket: node.WebSocket });
+    await using client = await connect(["ws://ann:secret@node.test/ws", "ws://ann:other@c.test/ws"], {
+      clock,
+      WebSocket: node.WebSocket,
+    });
     await clock.advance(1);
     onlySocket(node).lose(1001, JSON.stringify({ redirect: `ws://${host}/ws` }));
     await clock.advance(1);

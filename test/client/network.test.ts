@@ -270,6 +270,23 @@ describe("when a handshake stalls in the network", () => {
     },
   );
 
+  test("two pages do not take an id from each other forever behind a balancer that fails every other attempt", async () => {
+    const clock = new SimClock();
+    const node: FakeNode = new FakeNode((socket) =>
+      node.sockets.length % 2 === 0 ? socket.fail("502") : welcome(socket)
+    );
+    const client = await node.connect({
+      reconnect: true,
+      reconnectDelayMs: 1,
+      reconnectDelayMsMax: 10,
+      clock,
+    });
+    await clock.advance(1);
+    client.reconnect();
+    await clock.advance(100);
+    expect(await replace(client, node, clock)).toBe(1);
+  });
+
   test("4409 is final again a minute after the abandoned attempt", async () => {
     expect(await replacementsSurvived("timeout", 61_000)).toBe(0);
   });
