@@ -9,7 +9,7 @@ const LEAVES_MAX = 10;
 const PERIOD_MS = 1_000;
 /**
  * A client's leaves are costly once its channels had this many members in total within `PERIOD_MS`. They stay
- * costly for one period for each multiple, up to `PERIODS_MAX`.
+ * costly for one period for each `MEMBERS_MAX` members, up to `PERIODS_MAX`.
  */
 const MEMBERS_MAX = 20_000;
 const PERIODS_MAX = 5;
