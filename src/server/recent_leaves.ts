@@ -13,7 +13,7 @@ const PERIOD_MS = 1_000;
  */
 const MEMBERS_MAX = 20_000;
 const PERIODS_MAX = 5;
-/** Replaces `LEAVES_MAX` while leaves are costly. A page that renders again may leave all its channels once. */
+/** Replaces `LEAVES_MAX` while leaves are costly. It is not 1, because a re-render may leave all channels. */
 const LEAVES_MAX_WHEN_COSTLY = 2;
 
 /**

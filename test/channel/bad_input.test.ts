@@ -628,7 +628,7 @@ describe("a client", () => {
       await sim.settle(mallory.subscribe(room));
       return Math.round((sim.clock.now() - startedAt) / 1_000);
     };
-    // Each round leaves 4,000 members behind, so the fifth round reaches the limit.
+    // The rooms have 4,000 members in total, so the fifth round reaches the limit of 20,000.
     for (let round = 0; round < 5; round++) {
       for (const room of rooms) expect(await secondsToEnter(room)).toBe(0);
       for (const room of rooms) await mallory.answer(request(TOPIC.unsubscribe, room));
