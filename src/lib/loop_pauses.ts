@@ -44,7 +44,7 @@ export class LoopPauses {
     this.#pause ??= Promise.all([
       // Starts the timer in the next turn of the event loop. It could otherwise expire while this turn is still running.
       sleep(this.#clock, 0).then(() => sleep(this.#clock, PAUSE_MS)),
-      NEEDS_IDLE_TIME && this.#turnPauses.isDue && this.#turnPauses.pause(),
+      this.#turnPauses.pauseIfDue(),
     ]).then(() => {
       this.#pause = undefined;
       this.#busyMs = 0;

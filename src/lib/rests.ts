@@ -1,5 +1,5 @@
 import { type Clock, sleep, type Timer } from "./clock.ts";
-import { NEEDS_IDLE_TIME, TurnPauses } from "./server_clock.ts";
+import { TurnPauses } from "./server_clock.ts";
 
 /** The length of a rest, as a share of the time that the work has taken since the previous rest. */
 const REST_SHARE = 0.25;
@@ -55,7 +55,7 @@ export class Rests {
     if (restMs < 1) return undefined;
     const resting = new Set<() => void>();
     // A rest ends the chain of timers that `serverClock` would pause, so it must include that pause.
-    const pause = NEEDS_IDLE_TIME && this.#turnPauses.isDue && this.#turnPauses.pause();
+    const pause = this.#turnPauses.pauseIfDue();
     void Promise.all([sleep(this.#clock, restMs), pause]).then(() => {
       this.#resting = undefined;
       for (const fire of resting) fire();

@@ -37,6 +37,11 @@ export class TurnPauses {
     return this.#clock.now() >= this.#dueAt;
   }
 
+  /** Pauses if the runtime needs pauses and one is due. Otherwise, returns undefined. */
+  pauseIfDue(): Promise<void> | undefined {
+    return NEEDS_IDLE_TIME && this.isDue ? this.pause() : undefined;
+  }
+
   async pause(): Promise<void> {
     const clock = this.#clock;
     const turnsMs: number[] = [];
