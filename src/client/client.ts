@@ -30,7 +30,7 @@ import type { ChannelFrame, ServerConnection } from "./server_connection.ts";
 const SUBSCRIBE_MS = 1;
 /** A connection that has lasted this many milliseconds resets the reconnect backoff. */
 const STABLE_MS = 5_000;
-/** How often an offline client checks whether it is online again. In a worker, Chromium sends no event for that. */
+/** How often an offline client polls `navigator.onLine`, in ms. Chromium fires no `online` event in workers. */
 const OFFLINE_CHECK_MS = 1_000;
 /** The client stops reconnecting after these errors, because a new attempt would fail in the same way. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(["unauthorized", "unsupported", "malformed", "invalid-option"]);

@@ -25,7 +25,7 @@ export class Rests {
     this.#turnPauses = new TurnPauses(clock);
   }
 
-  /** Calls `work`, and lengthens the next rest in proportion to its time. */
+  /** Calls `work` and measures how long it takes. The longer it takes, the longer the next rest is. */
   timed<Result>(work: () => Result): Result {
     const startedAt = this.#clock.now();
     const result = work();
@@ -51,7 +51,7 @@ export class Rests {
   #restIfDue(): Set<() => void> | undefined {
     const restMs = Math.min(this.#workMs * REST_SHARE, REST_MS_MAX);
     this.#workMs = 0;
-    // A timer cannot wait for less than 1 ms. Such short work also leaves enough turns for new clients.
+    // Skips a rest of less than 1 ms, which a timer cannot measure. The turn was short enough anyway.
     if (restMs < 1) return undefined;
     const resting = new Set<() => void>();
     // A rest ends the chain of timers that `serverClock` would pause, so it must include that pause.

@@ -25,7 +25,7 @@ export class RecentLeaves {
   readonly #clock: Pick<Clock, "timer">;
   /** For each channel, how often the client has left it since the last `clear()`. */
   readonly #counts = new OrderedNameMap<number>();
-  /** How many members these leaves were announced to, less `MEMBERS_MAX` for each period that has ended. */
+  /** The sum of the channels' member counts over all these leaves. Drops by `MEMBERS_MAX` after each period. */
   #members = 0;
   /** Fires at the end of the current period. */
   #timer: Timer | undefined;

@@ -272,7 +272,7 @@ describe("when a redirect fails in a way that would end the client", () => {
     return [node.sockets.map(({ url }) => new URL(url).host), client.connected];
   }
 
-  test("the client returns to its own URL if the page's policy forbids the other host", async () => {
+  test("the client returns to its own URL if the page's Content-Security-Policy forbids the other host", async () => {
     expect(await afterRedirect("ws://b.test/forbidden")).toEqual([["node.test", "node.test"], true]);
   });
 
