@@ -149,7 +149,8 @@ export class Channels {
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll());
     this.#messageListeners = new MessageListeners(this.#audiences, logger);
     this.#presenceListeners = new PresenceListeners(logger);
-    this.#feeds = new Feeds(clock, memory);
+    const rests = new Rests(clock);
+    this.#feeds = new Feeds(rests, memory);
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.authorizeCalls = new PacedCalls(clock, Infinity);
     this.answerJobs = new PacedJobs(clock, TURN_ANSWERS_MS);
@@ -177,7 +178,7 @@ export class Channels {
       members: (args) => queries.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
-    const listContext = { ...context, rests: new Rests(clock) };
+    const listContext = { ...context, rests };
     const queries = new MemberQueries(listContext, this.#audiences, this.#listRequests);
     this.#memberLists = new MemberLists(listContext, this.#audiences, queries, this.#feeds);
   }
@@ -453,11 +454,6 @@ export class Channels {
   #confirmed(name: string): Promise<void> {
     const confirmed = (): Promise<void> => this.#audiences.confirmed(channelAudience(name));
     return this.#context.directory.joining ? this.#context.joined().then(confirmed) : confirmed();
-  }
-
-  /** Returns how many members channel `name` has in the whole cluster, or 0 if it has no `presence`. */
-  presenceCount(name: string): number {
-    return this.#audiences.presenceOf(name)?.count() ?? 0;
   }
 
   /** Whether a connection of this node is subscribed to channel `name`. */

@@ -3,10 +3,10 @@ import type { ClientMemory } from "../connection/client_memory.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { NameMap } from "../lib/name_map.ts";
 import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import type { Rests } from "../lib/rests.ts";
 import type { ChannelPresence } from "./audiences.ts";
 
 /**
@@ -18,6 +18,11 @@ const TURN_FRAMES = 10_000;
  * watcher, a channel with one pending event would wait for a busy channel's whole backlog.
  */
 const STEP_FRAMES = 1_000;
+/**
+ * The estimated time for writing to one watcher's socket, in ms. It cannot be measured here, because the frames are
+ * written later in the turn.
+ */
+const WRITE_MS = 0.01;
 /**
  * How far a watcher may fall behind, in bytes of events. Clients can join and leave faster than a node can
  * notify all watchers. The lag is checked only once per this many bytes, so it can reach twice this limit.
@@ -82,6 +87,7 @@ type Memory = Pick<ClientMemory, "used" | "bytesMax">;
  */
 export class Feeds {
   readonly #jobs: PacedJobs;
+  readonly #rests: Rests;
   readonly #memory: Memory;
   /** By channel. */
   readonly #feeds = new NameMap<Feed>();
@@ -95,8 +101,9 @@ export class Feeds {
   #nodeOffset = 0;
 
   /** `memory` is the budget for the messages in all outboxes. */
-  constructor(clock: Clock, memory: Memory) {
-    this.#jobs = new PacedJobs(clock, TURN_FRAMES);
+  constructor(rests: Rests, memory: Memory) {
+    this.#jobs = new PacedJobs(rests, TURN_FRAMES);
+    this.#rests = rests;
     this.#memory = memory;
     this.#nodeLagBytesMax = Math.max(memory.bytesMax * SHARE, LAG_BYTES_MAX);
   }
@@ -222,6 +229,7 @@ export class Feeds {
     const { feed, client } = watcher;
     // Must come first, because a sink may unregister its connection in `send()`, which removes the watcher.
     feed.upToDate.add(watcher);
+    this.#rests.add(WRITE_MS);
     const frames = this.#catchUp(watcher, () => this.#hasRoom(client));
     if (watcher.position.event === undefined) return frames;
     feed.upToDate.delete(watcher);

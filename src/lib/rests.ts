@@ -7,7 +7,7 @@ const REST_SHARE = 0.25;
 const REST_MS_MAX = 100;
 
 /**
- * A clock for `PacedJobs` whose steps may take many milliseconds. After a turn of such steps, the jobs rest, so that
+ * A clock for `PacedJobs` that may work for many milliseconds in one turn. After such a turn, the jobs rest, so that
  * the event loop makes some short turns. Node.js accepts only one TCP connection in each turn, so an unbroken
  * series of long turns would lock new clients out.
  *
@@ -29,8 +29,13 @@ export class Rests {
   timed<Result>(work: () => Result): Result {
     const startedAt = this.#clock.now();
     const result = work();
-    this.#workMs += this.#clock.now() - startedAt;
+    this.add(this.#clock.now() - startedAt);
     return result;
+  }
+
+  /** Like `timed()`, for work whose duration can only be estimated. */
+  add(workMs: number): void {
+    this.#workMs += workMs;
   }
 
   /** Like `Clock.timer`, but also waits for the end of a rest, if one is due or has begun. */

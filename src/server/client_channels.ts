@@ -449,9 +449,7 @@ export class ClientChannels {
     this.#subscribed.delete(channel);
     const { channels, clock } = this.#serving;
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
-    // A leave with a grace period has no weight, because a delayed retry of the SDK could miss that period.
-    const members = isFinal ? channels.presenceCount(channel) : 0;
-    (this.#leaves ??= new RecentLeaves(clock)).add(channel, members);
+    (this.#leaves ??= new RecentLeaves(clock)).add(channel);
   }
 
   /** See `ConnectionSink.removedFrom`. */

@@ -109,7 +109,6 @@ export interface Serving {
     | "infoJobs"
     | "isFull"
     | "isSubscribed"
-    | "presenceCount"
   >;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

@@ -25,9 +25,9 @@ import { FlotillaError } from "../../src/lib/errors.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
+import { Rests } from "../../src/lib/rests.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
-import { RecentLeaves } from "../../src/server/recent_leaves.ts";
 import type { RouteOptions } from "../../src/server/serving.ts";
 import { RawClient } from "../server/raw_client.ts";
 import { codeOf } from "../support/code_of.ts";
@@ -611,68 +611,6 @@ describe("a client", () => {
     expect((await node.cluster.channel("room").members()).length).toBe(2);
     await sim.stop();
   });
-
-  test("a client that keeps leaving several large rooms must wait before it enters them again", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a", { channels: { "*": { presence: true } } });
-    await sim.clock.runUntil(() => node.cluster.ready);
-    const rooms = Array.from({ length: 8 }, (_, index) => `${index}`);
-    const ids = Array.from({ length: 500 }, (_, index) => `member-${index}`);
-    for (const id of ids) node.connect(id);
-    await sim.settle(
-      Promise.all(rooms.flatMap((room) => ids.map((id) => node.cluster.channel(room).add(id)))),
-    );
-    const mallory = clientOf(node, "mallory");
-    const secondsToEnter = async (room: string): Promise<number> => {
-      const startedAt = sim.clock.now();
-      await sim.settle(mallory.subscribe(room));
-      return Math.round((sim.clock.now() - startedAt) / 1_000);
-    };
-    // The rooms have 4,000 members in total, so the fifth round reaches the limit of 20,000.
-    for (let round = 0; round < 5; round++) {
-      for (const room of rooms) expect(await secondsToEnter(room)).toBe(0);
-      for (const room of rooms) await mallory.answer(request(TOPIC.unsubscribe, room));
-    }
-    expect([await secondsToEnter("other"), await secondsToEnter("0")]).toEqual([0, 1]);
-    await sim.stop();
-  });
-
-  test("a client that has lost large rooms because authorize failed may enter them again at once", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a", { channels: { room: { presence: true } } });
-    await sim.clock.runUntil(() => node.cluster.ready);
-    node.cluster.serving.channels.presenceCount = () => 100_000;
-    let isDown = true;
-    const ann = clientOf(
-      node,
-      "ann",
-      ({ action }) => action === "presence" && isDown ? Promise.reject(new Error("down")) : true,
-    );
-    for (let round = 0; round < 2; round++) {
-      await sim.settle(ann.subscribe("room"));
-      expect(await sim.settle(codeOf(ann.subscribe("room", true)))).toBe("handler-failed");
-    }
-    isDown = false;
-    const startedAt = sim.clock.now();
-    await sim.settle(ann.subscribe("room", true));
-    expect(sim.clock.now() - startedAt).toBeLessThan(100);
-    await sim.stop();
-  });
-
-  test.each([[39_999, 1], [40_000, 2], [1_000_000, 5]])(
-    "after leaves that reach %i members, a client waits %i s to enter a room that it has left twice",
-    async (members, seconds) => {
-      const clock = new SimClock();
-      const leaves = new RecentLeaves(clock);
-      leaves.add("room", members);
-      // A page that renders again leaves its channels once, and enters them again.
-      expect(leaves.pauseFor("room")).toBeUndefined();
-      leaves.add("room", 0);
-      const endedAt = leaves.pauseFor("room")?.then(() => clock.now());
-      await clock.advance(10_000);
-      expect(await endedAt).toBe(seconds * 1_000);
-    },
-  );
 
   test("a node answers only one of a client's members() calls per event loop turn", async () => {
     const sim = new SimCluster(3);
@@ -1707,7 +1645,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     for (let visits = 0; visits < 200; visits++) await it.visit("room");
     for (let visits = 0; visits < 7_000; visits++) await it.visit("busy");
     it.alice.bytesPerMs = Infinity;
-    await it.clock.advance(10);
+    await it.clock.advance(100);
     expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
   });
 
@@ -1748,7 +1686,7 @@ function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
 test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
   const clock = new SimClock();
   const received: string[] = [];
-  const feeds = new Feeds(clock, { used: 0, bytesMax: Infinity });
+  const feeds = new Feeds(new Rests(clock), { used: 0, bytesMax: Infinity });
   const outbox = unlimitedOutbox(clock, (bytes) => {
     const frame = decodeToClient(bytes as Bytes);
     received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
@@ -1777,7 +1715,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
 test("the waiting presence events of all channels share one limit, and a watcher of many gets one `missed` frame", async () => {
   const clock = new SimClock();
   const received: string[] = [];
-  const feeds = new Feeds(clock, { used: 0, bytesMax: 1 });
+  const feeds = new Feeds(new Rests(clock), { used: 0, bytesMax: 1 });
   const outbox = unlimitedOutbox(clock, (bytes) => void received.push(decodeToClient(bytes as Bytes).kind));
   const listeners: ((event: "join", member: Member) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
@@ -1792,10 +1730,32 @@ test("the waiting presence events of all channels share one limit, and a watcher
   expect(received.lastIndexOf("missed")).toBe(0);
 });
 
+test("a node rests after writing presence events to thousands of sockets, so that it can accept new clients", async () => {
+  const clock = new SimClock();
+  const feeds = new Feeds(new Rests(clock), { used: 0, bytesMax: Infinity });
+  let emit: (event: "join", member: Member) => void = () => {};
+  const watch = (listener: typeof emit) => {
+    emit = listener;
+    return () => {};
+  };
+  const sentAt = new Set<number>();
+  for (let count = 0; count < 30_000; count++) {
+    feeds.add("room", { watch }, unlimitedOutbox(clock, () => void sentAt.add(Math.round(clock.now()))));
+  }
+  emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
+  await clock.advance(100);
+  expect([...sentAt]).toEqual([0, 25, 50]);
+});
+
+/** For tests that count turns of the event loop. During a rest, there can be any number of turns. */
+function withoutRests(clock: SimClock): Rests {
+  return Object.assign(new Rests(clock), { add() {} });
+}
+
 test("the presence events of a quiet channel do not wait for the backlog of a busy channel", async () => {
   const clock = new SimClock();
   const frames = { busy: 0, quiet: 0 };
-  const feeds = new Feeds(clock, { used: 0, bytesMax: Infinity });
+  const feeds = new Feeds(withoutRests(clock), { used: 0, bytesMax: Infinity });
   /** Adds 1,000 watchers to a channel. Returns a function that emits a `join` there. */
   const watched = (name: "busy" | "quiet"): () => void => {
     let emit: (event: "join", member: Member) => void = () => {};
@@ -1826,7 +1786,7 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
 test("the presence events of a quiet channel do not wait for all paused watchers of a busy channel", async () => {
   const clock = new SimClock();
   const memory = { used: Infinity, bytesMax: 2 ** 30 };
-  const feeds = new Feeds(clock, memory);
+  const feeds = new Feeds(withoutRests(clock), memory);
   const listeners: ((event: "join", member: Member) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
     listeners.push(listener);

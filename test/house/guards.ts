@@ -916,9 +916,18 @@ const PROTECTIONS: readonly Guard[] = [
     testName: "a node reads a channel's members once per turn, however often its only watcher comes and goes",
   },
   {
+    harm: "a few clients lock new clients out of a Node.js node by joining and leaving large rooms",
+    file: "src/channel/feeds.ts",
+    guard: "this.#rests.add(WRITE_MS);",
+    instead: "",
+    testFile: "test/channel/bad_input.test.ts",
+    testName:
+      "a node rests after writing presence events to thousands of sockets, so that it can accept new clients",
+  },
+  {
     harm: "a client that keeps joining and leaving fills the queues of slower members",
     file: "src/server/recent_leaves.ts",
-    guard: "< leavesMax",
+    guard: "< LEAVES_MAX",
     instead: "< Infinity",
     testFile: "test/channel/bad_input.test.ts",
     testName:

@@ -139,7 +139,6 @@ export class FakeCluster implements ServedCluster {
         paceWatch: () => Promise.resolve(),
         paceClose: (_connectionId, unregister) => unregister(),
         unsubscribe: () => false,
-        presenceCount: withoutChannels,
         revoke: withoutChannels,
         publish: withoutChannels,
         membersJson: withoutChannels,
