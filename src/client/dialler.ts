@@ -1,5 +1,6 @@
 import { ABNORMAL } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
+import { withParameters } from "../lib/query.ts";
 import { afterClose, socketUrl } from "./after_close.ts";
 import type { ClientClose, ClientSettings } from "./contract.ts";
 import { isReachable } from "./network.ts";
@@ -128,16 +129,13 @@ export class Dialler {
   async #withCredentials(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;
     const complete = new URL(url);
+    complete.search = withParameters(home, url.search).search;
     const same = this.#homeOf(url);
     if (same !== undefined && !this.#homes.includes(url) && url.username === "") {
       complete.username = same.username;
       complete.password = same.password;
     }
-    for (const [name, value] of home.searchParams) {
-      if (!url.searchParams.has(name)) complete.searchParams.append(name, value);
-    }
-    for (const [name, value] of Object.entries(await query?.() ?? {})) complete.searchParams.set(name, value);
-    return complete;
+    return withParameters(complete, `${new URLSearchParams(Object.entries(await query?.() ?? {}))}`);
   }
 }
 

@@ -2,6 +2,7 @@ import { decodeRenewal, encodeRenew, KIND } from "../client_protocol.ts";
 import type { Timer } from "../lib/clock.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
 import { reasonOf } from "../lib/errors.ts";
+import { withParameters } from "../lib/query.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
 import type { Serving } from "./serving.ts";
@@ -171,12 +172,7 @@ export class Expiry implements SocketEvents {
     if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
     // `identify` would reject such a query too, but only after the slow parsing below.
     if (refusalOfUrl(`?${queryText}`) !== undefined) return;
-    const query = new URLSearchParams(queryText);
-    const renewed = new URL(url);
-    // Builds the query in one step. Calling `searchParams.set()` for each parameter takes quadratic time.
-    const replaced = new Set(query.keys());
-    const kept = [...renewed.searchParams].filter(([name]) => !replaced.has(name));
-    renewed.search = new URLSearchParams([...kept, ...query]).toString();
+    const renewed = withParameters(url, `${new URLSearchParams(queryText)}`);
     const number = ++this.#lastReceived;
     const removed = new Set<string>();
     this.#removals.push(removed);

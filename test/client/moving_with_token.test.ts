@@ -6,6 +6,8 @@ import { type ServedNode, serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 
 const nodes: ServedNode[] = [];
+/** The queries that `authenticate` has seen. */
+const queries: string[] = [];
 
 async function startNode(nodeId: string): Promise<ServedNode> {
   const node = await serveNode({
@@ -15,7 +17,8 @@ async function startNode(nodeId: string): Promise<ServedNode> {
     nodes: nodes.map(({ url }) => url),
   }, {
     authenticate: ({ url }) => {
-      const { searchParams } = new URL(url);
+      const { search, searchParams } = new URL(url);
+      queries.push(search);
       const user = searchParams.get("token")?.replace(/^token-of-(\w+).*$/, "$1");
       return user === undefined ? null : { connectionId: user };
     },
@@ -41,6 +44,18 @@ test("an SDK client keeps the query of its URL when it follows a redirect", asyn
   await until("it is at the other node", () => b.cluster.getConnectionNodeId("alice") === "b");
   await until("the client knows its new node", () => client.nodeId === "b");
 });
+
+test.each(["?token=token-of-alice&name=Ann%20Lee&bare", "?name=a%20b&id=alice&token=token-of-alice"])(
+  "a redirect does not change how the query %s is spelled, because it may be signed",
+  async (query) => {
+    const [a] = nodes as [ServedNode];
+    queries.length = 0;
+    await using client = await connect(`${a.url}/ws${query}`);
+    await a.cluster.shutdown({ deadlineMs: 5_000 });
+    await until("the client has moved", () => client.nodeId === "b");
+    expect(queries).toEqual([query, query]);
+  },
+);
 
 test('a client without the SDK gets a redirect that contains the query of its URL. If this redirect is too long, the client gets {"reconnect":true}', async () => {
   const [a, b] = nodes as [ServedNode, ServedNode];
