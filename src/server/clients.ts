@@ -169,8 +169,8 @@ function outOfMemory(): Response {
 }
 
 /**
- * Returns the HTTP origins of all nodes. Every node must accept clients from all these origins, because a web
- * page that was loaded from one node may later be redirected to another node's WebSocket.
+ * Returns the HTTP origins of all running nodes. A web page that was loaded from one node may later be redirected
+ * to another node's WebSocket. The origin of a stopped node is not trusted, because a stranger may get its address.
  */
 function pagesOfNodes(cluster: ServedCluster): string[] {
   return cluster.view().nodes.flatMap(({ publicUrl }) =>

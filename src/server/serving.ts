@@ -226,8 +226,8 @@ export interface RouteOptions {
   ) => boolean | Required<MemberOptions> | Promise<boolean | Required<MemberOptions>>;
   /**
    * The origins of web pages that may connect, for example `["https://example.com"]`, or "*" for all. Pages
-   * served from this node's host or from any node's public URL need not be listed. Loopback origins such as
-   * `localhost` get this exemption only if the cluster has the option `dev`.
+   * served from this node's host or from the public URL of a running node need not be listed. Loopback
+   * origins such as `localhost` get this exemption only if the cluster has the option `dev`.
    */
   readonly origins?: "*" | readonly string[];
   /**

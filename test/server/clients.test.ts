@@ -258,6 +258,17 @@ describe("upgrade requests from different origins", () => {
     expect((await connect(await served({ origins: [page.origin] }), "/ws", page)).status).toBe(101);
   });
 
+  test("with the option `dev`, a page of another node may connect under any loopback name", async () => {
+    const listener = await served();
+    cluster.publicUrl = "ws://127.0.0.1:1";
+    const statusOf = async (origin: string) => (await connect(listener, "/ws", { origin })).status;
+    expect(await statusOf("http://localhost:1")).toBe(101);
+    expect(await statusOf("http://localhost:2")).toBe(403);
+    expect(await statusOf("http://example.com:1")).toBe(403);
+    cluster.publicUrl = "ws://example.com:1";
+    expect(await statusOf("http://localhost:1")).toBe(403);
+  });
+
   test("the server accepts a web page whose origin matches the public URL of a node", async () => {
     const listener = await served();
     cluster.publicUrl = "wss://node.example";
