@@ -154,9 +154,8 @@ class Attempt {
   #fail(code: ErrorCode, problem: string, closeCode: number = CLOSE.normal, cause?: ClientClose): void {
     if (!this.#settle()) return;
     const { protocol, host, pathname } = this.#url;
-    this.#reject(
-      new FlotillaError(code, `cannot connect to ${protocol}//${host}${pathname}: ${problem}`, { cause }),
-    );
+    const message = `cannot connect to ${protocol}//${host}${pathname}: ${withoutCredentials(problem)}`;
+    this.#reject(new FlotillaError(code, message, { cause }));
     if (this.#socket !== undefined) this.#socket.close(closeCode, problem);
     else this.#webSocket?.close();
   }
@@ -168,4 +167,9 @@ class Attempt {
     this.#signal?.removeEventListener("abort", this.#onAbort);
     return true;
   }
+}
+
+/** Removes the password and the query from the WebSocket URLs in `text`. Bun quotes the whole URL in its errors. */
+function withoutCredentials(text: string): string {
+  return text.replace(/(wss?:\/\/)(?:[^\s/]*@)?([^\s?]*)(?:\?[^\s'"]*)?/g, "$1$2");
 }

@@ -37,6 +37,16 @@ describe("a client with a real socket", () => {
     expect(heard).toEqual(["grüße 🚢", pattern(100_000), "", new Uint8Array(0)]);
   });
 
+  test.each([10, 2_000])(
+    "a connection error reveals neither the password nor a token of %i characters",
+    async (length) => {
+      const url = `ws://ann:SECRET@127.0.0.1:1/ws?token=${"x".repeat(length)}SECRET`;
+      const error = String(await connect(url).catch((thrown: unknown) => thrown));
+      expect(error).toContain("cannot connect to ws://127.0.0.1:1/ws: ");
+      expect(error).not.toContain("SECRET");
+    },
+  );
+
   test("a client receives the messages that the node sends right after its `hello` frame", async () => {
     await using client = await connect(node.urlOf("/greeting"));
     const heard: (string | Bytes)[] = [];
