@@ -122,18 +122,18 @@ export class Dialler {
   }
 
   /**
-   * Returns `url` with the query parameters of `home` (a URL passed to `connect()`) and of the `query` option
-   * added, so that credentials survive a redirect. For parameters with the same name, `query` overrides
-   * `url`, and `url` overrides `home`. A redirect gets the password of the configured URL with the same origin.
+   * Returns `url` with the credentials of a configured URL, so that they survive a redirect. That URL is `home`,
+   * unless only another one has the origin of `url`. Its password is never sent to another origin. For parameters with
+   * the same name, the `query` option overrides `url`, and `url` overrides the configured URL.
    */
   async #withCredentials(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;
+    const source = url.origin === home.origin ? home : this.#homeOf(url) ?? home;
     const complete = new URL(url);
-    complete.search = withParameters(home, url.search).search;
-    const same = this.#homeOf(url);
-    if (same !== undefined && !this.#homes.includes(url) && url.username === "") {
-      complete.username = same.username;
-      complete.password = same.password;
+    complete.search = withParameters(source, url.search).search;
+    if (source.origin === url.origin && url.username === "") {
+      complete.username = source.username;
+      complete.password = source.password;
     }
     return withParameters(complete, `${new URLSearchParams(Object.entries(await query?.() ?? {}))}`);
   }

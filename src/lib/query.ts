@@ -8,18 +8,21 @@ interface Parameter {
 }
 
 /**
- * Returns a copy of `url` in which the parameters of `query` replace those with the same names. Unchanged parameters
- * keep their place and spelling. `URL.searchParams` would encode them anew, which breaks a signed URL.
+ * Returns a copy of `url` in which the parameters of `query` replace those with the same names, or are appended.
+ * Unchanged parameters keep their spelling. `URL.searchParams` would encode them anew, which breaks a signed URL.
  */
 export function withParameters(url: URL | string, query: string): URL {
   const result = new URL(url);
-  const [earlier, given] = [parametersOf(result.search), parametersOf(query)];
-  const names = new Set(given.map(({ name }) => name));
-  const inEarlier = new Set(earlier.map(({ normalized }) => normalized));
-  const inGiven = new Set(given.map(({ normalized }) => normalized));
-  const kept = earlier.filter(({ name, normalized }) => !names.has(name) || inGiven.has(normalized));
-  const added = given.filter(({ normalized }) => !inEarlier.has(normalized));
-  const text = [...kept, ...added].map(({ raw }) => raw).join("&");
+  const unused = parametersOf(query);
+  const names = new Set(unused.map(({ name }) => name));
+  const replaced = parametersOf(result.search).flatMap((earlier) => {
+    if (!names.has(earlier.name)) return earlier;
+    const index = unused.findIndex(({ name }) => name === earlier.name);
+    const [replacement] = index === -1 ? [] : unused.splice(index, 1);
+    if (replacement === undefined) return [];
+    return replacement.normalized === earlier.normalized ? earlier : replacement;
+  });
+  const text = [...replaced, ...unused].map(({ raw }) => raw).join("&");
   result.search = text === "" ? "" : `?${text}`;
   return result;
 }

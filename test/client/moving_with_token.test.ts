@@ -34,6 +34,7 @@ beforeEach(async () => {
 });
 
 afterEach(async () => {
+  queries.length = 0;
   for (const node of nodes.splice(0)) await node[Symbol.asyncDispose]();
 });
 
@@ -49,13 +50,22 @@ test.each(["?token=token-of-alice&name=Ann%20Lee&bare", "?name=a%20b&id=alice&to
   "a redirect does not change how the query %s is spelled, because it may be signed",
   async (query) => {
     const [a] = nodes as [ServedNode];
-    queries.length = 0;
     await using client = await connect(`${a.url}/ws${query}`);
     await a.cluster.shutdown({ deadlineMs: 5_000 });
     await until("the client has moved", () => client.nodeId === "b");
     expect(queries).toEqual([query, query]);
   },
 );
+
+test("a redirect to another of the client's URLs uses the query of that URL", async () => {
+  const [a] = nodes as [ServedNode];
+  await using client = await connect(
+    nodes.map(({ url }, index) => `${url}/ws?token=token-of-alice-${index}`),
+  );
+  await a.cluster.shutdown({ deadlineMs: 5_000 });
+  await until("the client has moved", () => client.nodeId === "b");
+  expect(queries).toEqual(["?token=token-of-alice-0", "?token=token-of-alice-1"]);
+});
 
 test('a client without the SDK gets a redirect that contains the query of its URL. If this redirect is too long, the client gets {"reconnect":true}', async () => {
   const [a, b] = nodes as [ServedNode, ServedNode];
