@@ -230,7 +230,7 @@ export class Feeds {
     // Must come first, because a sink may unregister its connection in `send()`, which removes the watcher.
     feed.upToDate.add(watcher);
     this.#rests.add(WRITE_MS);
-    const frames = this.#catchUp(watcher, () => this.#hasRoom(client));
+    const frames = this.#rests.timed(() => this.#catchUp(watcher, () => this.#hasRoom(client)));
     if (watcher.position.event === undefined) return frames;
     feed.upToDate.delete(watcher);
     feed.behind.delete(watcher);

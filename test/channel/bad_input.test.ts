@@ -1747,6 +1747,31 @@ test("a node rests after writing presence events to thousands of sockets, so tha
   expect([...sentAt]).toEqual([0, 25, 50]);
 });
 
+test("a node also rests after sending a long backlog of presence events to a few sockets", async () => {
+  const clock = new SimClock();
+  const sentAt = new Set<number>();
+  let frames = 0;
+  // Each frame takes 4 microseconds, during which no timer fires.
+  const now = (): number => clock.now() + frames * 0.004;
+  const rests = new Rests({ now, wallTime: now, timer: (ms, fire) => clock.timer(ms, fire) });
+  const feeds = new Feeds(rests, { used: 0, bytesMax: Infinity });
+  let emit: (event: "join", member: Member) => void = () => {};
+  const watch = (listener: typeof emit) => {
+    emit = listener;
+    return () => {};
+  };
+  const send = (): void => {
+    frames++;
+    sentAt.add(Math.round(clock.now()));
+  };
+  for (let count = 0; count < 30; count++) feeds.add("room", { watch }, unlimitedOutbox(clock, send));
+  for (let count = 0; count < 1_000; count++) {
+    emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
+  }
+  await clock.advance(100);
+  expect([...sentAt]).toEqual([0, 10, 20]);
+});
+
 /** For tests that count turns of the event loop. During a rest, there can be any number of turns. */
 function withoutRests(clock: SimClock): Rests {
   return Object.assign(new Rests(clock), { add() {} });
