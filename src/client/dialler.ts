@@ -122,18 +122,18 @@ export class Dialler {
   }
 
   /**
-   * Returns `url` with the credentials of a configured URL, so that they survive a redirect. That URL is `home`,
-   * unless only another one has the origin of `url`. Its password is never sent to another origin. For parameters with
-   * the same name, the `query` option overrides `url`, and `url` overrides the configured URL.
+   * Adds credentials to `url`, so that they survive a redirect. Takes them from the configured URL with the same
+   * origin. If that gives no query, uses the query of `home`. For parameters with the same name, the `query` option
+   * overrides `url`, and `url` overrides the configured URL.
    */
   async #withCredentials(url: URL, home: URL): Promise<URL> {
     const { query } = this.#settings;
-    const source = url.origin === home.origin ? home : this.#homeOf(url) ?? home;
+    const same = url.origin === home.origin ? home : this.#homeOf(url);
     const complete = new URL(url);
-    complete.search = withParameters(source, url.search).search;
-    if (source.origin === url.origin && url.username === "") {
-      complete.username = source.username;
-      complete.password = source.password;
+    complete.search = withParameters(same?.search ? same : home, url.search).search;
+    if (same !== undefined && url.username === "") {
+      complete.username = same.username;
+      complete.password = same.password;
     }
     return withParameters(complete, `${new URLSearchParams(Object.entries(await query?.() ?? {}))}`);
   }

@@ -57,7 +57,7 @@ test.each(["?token=token-of-alice&name=Ann%20Lee&bare", "?name=a%20b&id=alice&to
   },
 );
 
-test("a redirect to another of the client's URLs uses the query of that URL", async () => {
+test("after a redirect to another configured URL, the client sends that URL's query", async () => {
   const [a] = nodes as [ServedNode];
   await using client = await connect(
     nodes.map(({ url }, index) => `${url}/ws?token=token-of-alice-${index}`),
@@ -65,6 +65,13 @@ test("a redirect to another of the client's URLs uses the query of that URL", as
   await a.cluster.shutdown({ deadlineMs: 5_000 });
   await until("the client has moved", () => client.nodeId === "b");
   expect(queries).toEqual(["?token=token-of-alice-0", "?token=token-of-alice-1"]);
+});
+
+test("after a redirect to a configured URL without a query, the client sends its previous query", async () => {
+  const [a, b] = nodes as [ServedNode, ServedNode];
+  await using client = await connect([`${a.url}/ws?token=token-of-alice`, `${b.url}/ws`]);
+  await a.cluster.shutdown({ deadlineMs: 5_000 });
+  await until("the client has moved", () => client.nodeId === "b");
 });
 
 test('a client without the SDK gets a redirect that contains the query of its URL. If this redirect is too long, the client gets {"reconnect":true}', async () => {
