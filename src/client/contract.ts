@@ -298,8 +298,8 @@ export interface ClientChannel {
    *
    * To get these events, call `subscribe()`, even if a server has added the client to the channel. With a
    * `join` or `leave` listener, subscribing succeeds only if the channel has the option `presence` and
-   * `authorize` allows the action `presence`. The client needs this right until it unsubscribes, even after it has
-   * removed its listeners.
+   * `authorize` allows the action `presence`. `authorize` must keep allowing it until the client unsubscribes,
+   * even if the client removes its listeners.
    *
    * Add the listeners before you call `subscribe()`. If you add the first one later, the client must ask the server
    * for these events, and misses them until `authorize` has answered. Call `members()` again after adding it.

@@ -169,7 +169,7 @@ class Attempt {
   }
 }
 
-/** Removes the password and the query from the WebSocket URLs in `text`. Bun quotes the whole URL in its errors. */
+/** Removes user name, password and query from the WebSocket URLs in `text`. Bun's errors quote the whole URL. */
 function withoutCredentials(text: string): string {
   return text.replace(/(wss?:\/\/)(?:[^\s/]*@)?([^\s?]*)(?:\?[^\s'"]*)?/g, "$1$2");
 }

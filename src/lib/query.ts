@@ -3,7 +3,7 @@ interface Parameter {
   /** The text as it was written. */
   readonly raw: string;
   readonly name: string | undefined;
-  /** The same for all spellings of this name and value. */
+  /** The parameter in standard encoding, so that `a=%20` equals `a=+`. */
   readonly normalized: string;
 }
 

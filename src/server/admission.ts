@@ -38,7 +38,7 @@ export const NO_MEMORY = "too much data waits for other clients (clientBytesMax)
  * and those whose `Origin` host matches the `Host` header.
  */
 export interface OwnPages {
-  /** The public URLs of all nodes. */
+  /** The public URLs of all running nodes. */
   readonly urls: readonly string[];
   /** Whether pages served from loopback hosts such as `localhost` may connect. */
   readonly loopbackAllowed: boolean;

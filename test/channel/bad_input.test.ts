@@ -1747,7 +1747,7 @@ test("a node rests after writing presence events to thousands of sockets, so tha
   expect([...sentAt]).toEqual([0, 25, 50]);
 });
 
-test("a node also rests after sending a long backlog of presence events to a few sockets", async () => {
+test("a node rests after sending a long backlog of presence events to a few sockets", async () => {
   const clock = new SimClock();
   const sentAt = new Set<number>();
   let frames = 0;
@@ -1772,7 +1772,7 @@ test("a node also rests after sending a long backlog of presence events to a few
   expect([...sentAt]).toEqual([0, 10, 20]);
 });
 
-/** For tests that count turns of the event loop. During a rest, there can be any number of turns. */
+/** Returns a `Rests` that never rests, for tests that count turns. A rest would add an unknown number of turns. */
 function withoutRests(clock: SimClock): Rests {
   return Object.assign(new Rests(clock), { add() {} });
 }

@@ -258,7 +258,7 @@ describe("upgrade requests from different origins", () => {
     expect((await connect(await served({ origins: [page.origin] }), "/ws", page)).status).toBe(101);
   });
 
-  test("with the option `dev`, a page of another node may connect under any loopback name", async () => {
+  test("with the option `dev`, a page may use any loopback name for a node's public URL", async () => {
     const listener = await served();
     cluster.publicUrl = "ws://127.0.0.1:1";
     const statusOf = async (origin: string) => (await connect(listener, "/ws", { origin })).status;
