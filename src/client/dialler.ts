@@ -37,7 +37,10 @@ export class Dialler {
    * outage causes many of them, and a browser does not reveal whether the server has got the handshake.
    */
   #brokenAt = -Infinity;
-  /** When such an attempt was last blamed. Behind a faulty balancer, two pages could otherwise take turns forever. */
+  /**
+   * When a close with 4409 was last attributed to such an attempt. That happens at most once per `LATE_HANDSHAKE_MS`.
+   * Otherwise, two pages behind a faulty balancer could keep replacing each other's connection.
+   */
   #brokenBlamedAt = -Infinity;
 
   constructor(homes: readonly URL[], settings: ClientSettings) {

@@ -1683,6 +1683,16 @@ function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
   return { sink: new FakeSink(clock), options, queuedBytes: 0, send } as unknown as Outbox;
 }
 
+/** Stands in for a channel's presence. `emit` calls the listener that was passed to `watch`. */
+function fakePresence() {
+  let listener: (event: "join", member: Member) => void = () => {};
+  const watch = (given: typeof listener) => {
+    listener = given;
+    return () => {};
+  };
+  return { watch, emit: (event: "join", member: Member): void => listener(event, member) };
+}
+
 test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
   const clock = new SimClock();
   const received: string[] = [];
@@ -1691,11 +1701,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
     const frame = decodeToClient(bytes as Bytes);
     received.push(frame.kind === "presence" ? frame.member.connectionId : frame.kind);
   });
-  let emit: (event: "join", member: Member) => void = () => {};
-  const watch = (listener: typeof emit) => {
-    emit = listener;
-    return () => {};
-  };
+  const { watch, emit } = fakePresence();
   feeds.add("room", { watch }, outbox);
   const burst = async (count: number): Promise<string[]> => {
     const ids = Array.from({ length: count }, (_, index) => `${index}`);
@@ -1733,11 +1739,7 @@ test("the waiting presence events of all channels share one limit, and a watcher
 test("a node rests after writing presence events to thousands of sockets, so that it can accept new clients", async () => {
   const clock = new SimClock();
   const feeds = new Feeds(new Rests(clock), { used: 0, bytesMax: Infinity });
-  let emit: (event: "join", member: Member) => void = () => {};
-  const watch = (listener: typeof emit) => {
-    emit = listener;
-    return () => {};
-  };
+  const { watch, emit } = fakePresence();
   const sentAt = new Set<number>();
   for (let count = 0; count < 30_000; count++) {
     feeds.add("room", { watch }, unlimitedOutbox(clock, () => void sentAt.add(Math.round(clock.now()))));
@@ -1755,11 +1757,7 @@ test("a node rests after sending a long backlog of presence events to a few sock
   const now = (): number => clock.now() + frames * 0.004;
   const rests = new Rests({ now, wallTime: now, timer: (ms, fire) => clock.timer(ms, fire) });
   const feeds = new Feeds(rests, { used: 0, bytesMax: Infinity });
-  let emit: (event: "join", member: Member) => void = () => {};
-  const watch = (listener: typeof emit) => {
-    emit = listener;
-    return () => {};
-  };
+  const { watch, emit } = fakePresence();
   const send = (): void => {
     frames++;
     sentAt.add(Math.round(clock.now()));
@@ -1783,11 +1781,7 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
   const feeds = new Feeds(withoutRests(clock), { used: 0, bytesMax: Infinity });
   /** Adds 1,000 watchers to a channel. Returns a function that emits a `join` there. */
   const watched = (name: "busy" | "quiet"): () => void => {
-    let emit: (event: "join", member: Member) => void = () => {};
-    const watch = (listener: typeof emit) => {
-      emit = listener;
-      return () => {};
-    };
+    const { watch, emit } = fakePresence();
     for (let count = 0; count < 1_000; count++) {
       feeds.add(name, { watch }, unlimitedOutbox(clock, () => void frames[name]++));
     }
