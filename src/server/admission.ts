@@ -63,7 +63,8 @@ export function originAllowed(headers: Headers, origins: "*" | readonly string[]
   if (origins.some(isPageOf)) return true;
   const isLoopbackPage = isLoopback(page.hostname);
   if (isLoopbackPage && !own.loopbackAllowed) return false;
-  if (own.urls.some((url) => isPageOf(url) || isLoopbackAlias(URL.parse(url), page))) return true;
+  if (own.urls.some(isPageOf)) return true;
+  if (isLoopbackPage && own.urls.some((url) => isLoopbackAlias(URL.parse(url), page))) return true;
   // Parses the `Host` header with the page's scheme. This removes the scheme's default port, which `Origin`
   // never has.
   return (isLoopbackPage || own.anyHostAllowed) &&
@@ -89,10 +90,9 @@ function isSameOrigin(allowed: URL | null, page: URL): boolean {
   return allowed?.protocol === page.protocol && allowed.host === page.host && page.host !== "";
 }
 
-/** Whether two origins differ only in their name for loopback, such as `127.0.0.1` and `localhost`. */
+/** Whether `allowed` is a loopback URL with the scheme and port of `page`, which must be on loopback too. */
 function isLoopbackAlias(allowed: URL | null, page: URL): boolean {
-  return allowed?.protocol === page.protocol && allowed.port === page.port && isLoopback(allowed.hostname) &&
-    isLoopback(page.hostname);
+  return allowed?.protocol === page.protocol && allowed.port === page.port && isLoopback(allowed.hostname);
 }
 
 // --- Identities ---
