@@ -142,7 +142,7 @@ export class Dialler {
   }
 }
 
-/** Whether a later attempt, or one at another URL, may succeed after this error. */
+/** Whether a retry may succeed after this error, either later or at another URL. */
 function isTemporary(thrown: unknown): boolean {
   return hasCode(thrown, "node-lost") || hasCode(thrown, "timeout");
 }

@@ -59,7 +59,8 @@ export class Rests {
     // Skips a rest of less than 1 ms, which a timer cannot measure. The turn was short enough anyway.
     if (restMs < 1) return undefined;
     const resting = new Set<() => void>();
-    // A rest ends the chain of timers that `serverClock` would pause, so it must include that pause.
+    // On Deno, `serverClock` pauses long chains of 0 ms timers, so that sockets are read. A rest breaks the chain, so
+    // it must make that pause itself.
     const pause = this.#turnPauses.pauseIfDue();
     void Promise.all([sleep(this.#clock, restMs), pause]).then(() => {
       this.#resting = undefined;

@@ -23,9 +23,9 @@ import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
+import { Rests } from "../../src/lib/rests.ts";
 import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
-import { Rests } from "../../src/lib/rests.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import type { RouteOptions } from "../../src/server/serving.ts";
@@ -1770,7 +1770,7 @@ test("a node rests after sending a long backlog of presence events to a few sock
   expect([...sentAt]).toEqual([0, 10, 20]);
 });
 
-/** Returns a `Rests` that never rests, for tests that count turns. A rest would add an unknown number of turns. */
+/** Returns a `Rests` that never delays a timer, for tests that count the turns of the event loop. */
 function withoutRests(clock: SimClock): Rests {
   return Object.assign(new Rests(clock), { add() {} });
 }

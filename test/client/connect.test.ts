@@ -252,8 +252,8 @@ describe("query", () => {
   });
 });
 
-describe("when a redirect fails in a way that would end the client", () => {
-  /** Redirects a client to `target`, and returns the hosts of its sockets and whether it is connected afterwards. */
+describe("when a redirect fails with an error that is normally final", () => {
+  /** Redirects a client to `target`. Returns the hosts that it opened sockets to, and whether it is connected. */
   async function afterRedirect(target: string): Promise<[string[], boolean]> {
     const clock = new SimClock();
     const node = new FakeNode((socket) =>

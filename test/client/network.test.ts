@@ -270,7 +270,7 @@ describe("when a handshake stalls in the network", () => {
     },
   );
 
-  test("two pages do not take an id from each other forever behind a balancer that fails every other attempt", async () => {
+  test("if a balancer fails every second attempt, the client reconnects after 4409 only once", async () => {
     const clock = new SimClock();
     const node: FakeNode = new FakeNode((socket) =>
       node.sockets.length % 2 === 0 ? socket.fail("502") : welcome(socket)
