@@ -5,7 +5,7 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { NameMap } from "../lib/name_map.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import type { Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Rests } from "../lib/rests.ts";
 import type { ChannelPresence } from "./audiences.ts";
 
@@ -102,7 +102,7 @@ export class Feeds {
 
   /** `memory` is the budget for the messages in all outboxes. */
   constructor(rests: Rests, memory: Memory) {
-    this.#jobs = new PacedJobs(rests, TURN_FRAMES);
+    this.#jobs = rests.jobs(TURN_FRAMES);
     this.#rests = rests;
     this.#memory = memory;
     this.#nodeLagBytesMax = Math.max(memory.bytesMax * SHARE, LAG_BYTES_MAX);
@@ -230,7 +230,7 @@ export class Feeds {
     // Must come first, because a sink may unregister its connection in `send()`, which removes the watcher.
     feed.upToDate.add(watcher);
     this.#rests.add(WRITE_MS);
-    const frames = this.#rests.timed(() => this.#catchUp(watcher, () => this.#hasRoom(client)));
+    const frames = this.#catchUp(watcher, () => this.#hasRoom(client));
     if (watcher.position.event === undefined) return frames;
     feed.upToDate.delete(watcher);
     feed.behind.delete(watcher);

@@ -44,7 +44,6 @@ export class MemberLists {
   readonly #requests: PacedJobs;
   readonly #encodings: PacedJobs;
   readonly #copies: PacedJobs;
-  readonly #rests: Rests;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #queries: MemberQueries;
@@ -62,9 +61,8 @@ export class MemberLists {
     feeds: Feeds,
   ) {
     this.#requests = new PacedJobs(clock, TURN_REQUESTS);
-    this.#encodings = new PacedJobs(rests, TURN_CHARACTERS);
+    this.#encodings = rests.jobs(TURN_CHARACTERS);
     this.#copies = new PacedJobs(clock, TURN_MEMBERS);
-    this.#rests = rests;
     this.#joined = joined;
     this.#audiences = audiences;
     this.#queries = queries;
@@ -120,7 +118,7 @@ export class MemberLists {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
-      const text = this.#rests.timed(() => JSON.stringify(presence?.members() ?? listed));
+      const text = JSON.stringify(presence?.members() ?? listed);
       return { result: text, cost: text.length + events * EVENT_CHARACTERS };
     }, name);
   }

@@ -1,6 +1,6 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
+import type { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Rests } from "../lib/rests.ts";
 import { Slots } from "../lib/slots.ts";
 import type { Links } from "../link/contract.ts";
@@ -60,7 +60,6 @@ interface Page {
 export class MemberQueries {
   readonly #nodeId: string;
   readonly #clock: Clock;
-  readonly #rests: Rests;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #requests: ChannelRequests;
@@ -83,11 +82,10 @@ export class MemberQueries {
   ) {
     this.#nodeId = links.nodeId;
     this.#clock = clock;
-    this.#rests = rests;
     this.#joined = joined;
     this.#audiences = audiences;
     this.#requests = requests;
-    this.#answers = new PacedJobs(rests, TURN_CHARACTERS);
+    this.#answers = rests.jobs(TURN_CHARACTERS);
   }
 
   /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
@@ -143,7 +141,7 @@ export class MemberQueries {
   answer(query: PageQuery): Promise<Page> {
     const deadline = this.#clock.now() + QUERY_WAIT_MS_MAX;
     return this.#answers.call(() => {
-      if (this.#clock.now() <= deadline) return this.#rests.timed(() => this.#page(query));
+      if (this.#clock.now() <= deadline) return this.#page(query);
       throw overloaded(this.#nodeId);
     });
   }

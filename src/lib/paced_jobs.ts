@@ -1,4 +1,3 @@
-import type { Clock } from "./clock.ts";
 import { Deque } from "./deque.ts";
 import { NameMap } from "./name_map.ts";
 
@@ -7,6 +6,15 @@ import { NameMap } from "./name_map.ts";
  * may return its cost instead, so that the job does not stay in memory until it is first in the queue again.
  */
 export type Job = Iterator<number, number | void>;
+
+/** The part of a `Clock` that `PacedJobs` needs. It never cancels a timer. */
+interface Timers {
+  timer(delayMs: number, fire: () => void): unknown;
+}
+
+type RunStep = (job: Job) => ReturnType<Job["next"]>;
+
+const nextStep: RunStep = (job) => job.next();
 
 /** The waiting calls of each group. Each call returns its cost. */
 interface Groups {
@@ -20,8 +28,9 @@ interface Groups {
  * `turnBudget`. The steps of different jobs alternate, so a long job cannot starve a short one.
  */
 export class PacedJobs {
-  readonly #clock: Pick<Clock, "timer">;
+  readonly #clock: Timers;
   readonly #turnBudget: number;
+  readonly #runStep: RunStep;
   readonly #jobs = new Deque<Job>();
   readonly #groups: Groups = new Map();
   /** Like `#groups`, for string keys, which clients may choose (channel names). Created on first use. */
@@ -30,9 +39,11 @@ export class PacedJobs {
   /** How much `extend()` has added to the budget of the next turn. */
   #extra = 0;
 
-  constructor(clock: Pick<Clock, "timer">, turnBudget: number) {
+  /** `runStep` lets `Rests` measure each step. */
+  constructor(clock: Timers, turnBudget: number, runStep: RunStep = nextStep) {
     this.#clock = clock;
     this.#turnBudget = turnBudget;
+    this.#runStep = runStep;
   }
 
   /** Runs `job` synchronously as far as this turn's budget allows, and the rest in later turns. */
@@ -107,7 +118,7 @@ export class PacedJobs {
     while (this.#spent < budget) {
       const job = this.#jobs.popFront();
       if (job === undefined) return;
-      const { done, value: cost = 0 } = job.next();
+      const { done, value: cost = 0 } = this.#runStep(job);
       if (!done) this.#jobs.pushBack(job);
       this.deduct(cost);
     }

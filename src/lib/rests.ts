@@ -1,4 +1,5 @@
-import { type Clock, sleep, type Timer } from "./clock.ts";
+import { type Clock, sleep } from "./clock.ts";
+import { PacedJobs } from "./paced_jobs.ts";
 import { TurnPauses } from "./server_clock.ts";
 
 /** The length of a rest, as a share of the time that the work has taken since the previous rest. */
@@ -7,7 +8,7 @@ const REST_SHARE = 0.25;
 const REST_MS_MAX = 100;
 
 /**
- * A clock for `PacedJobs` that may work for many milliseconds in one turn. After such a turn, the jobs rest, so that
+ * Creates `PacedJobs` that may work for many milliseconds in one turn. After such a turn, the jobs rest, so that
  * the event loop makes some short turns. Node.js accepts only one TCP connection in each turn, so an unbroken
  * series of long turns would lock new clients out.
  *
@@ -18,47 +19,44 @@ export class Rests {
   readonly #turnPauses: TurnPauses;
   #workMs = 0;
   /** During a rest: the callbacks of the timers that wait for its end. */
-  #resting: Set<() => void> | undefined;
+  #resting: (() => void)[] | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
     this.#turnPauses = new TurnPauses(clock);
   }
 
-  /** Calls `work` and measures how long it takes. The longer it takes, the longer the next rest is. */
-  timed<Result>(work: () => Result): Result {
-    const startedAt = this.#clock.now();
-    const result = work();
-    this.add(this.#clock.now() - startedAt);
-    return result;
+  /** Returns a new queue of jobs. The longer their steps take, the longer the next rest is. */
+  jobs(turnBudget: number): PacedJobs {
+    const clock = { timer: (delayMs: number, fire: () => void) => this.#timer(delayMs, fire) };
+    return new PacedJobs(clock, turnBudget, (job) => {
+      const startedAt = this.#clock.now();
+      const step = job.next();
+      this.add(this.#clock.now() - startedAt);
+      return step;
+    });
   }
 
-  /** Like `timed()`, for work whose duration can only be estimated. */
+  /** Adds the estimated time of work that a step causes, but that happens after the step. */
   add(workMs: number): void {
     this.#workMs += workMs;
   }
 
   /** Like `Clock.timer`, but also waits for the end of a rest, if one is due or has begun. */
-  timer(delayMs: number, fire: () => void): Timer {
-    const timer = this.#clock.timer(delayMs, () => {
+  #timer(delayMs: number, fire: () => void): void {
+    this.#clock.timer(delayMs, () => {
       this.#resting ??= this.#restIfDue();
       if (this.#resting === undefined) fire();
-      else this.#resting.add(fire);
+      else this.#resting.push(fire);
     });
-    return {
-      cancel: () => {
-        timer.cancel();
-        this.#resting?.delete(fire);
-      },
-    };
   }
 
-  #restIfDue(): Set<() => void> | undefined {
+  #restIfDue(): (() => void)[] | undefined {
     const restMs = Math.min(this.#workMs * REST_SHARE, REST_MS_MAX);
     this.#workMs = 0;
     // Skips a rest of less than 1 ms, which a timer cannot measure. The turn was short enough anyway.
     if (restMs < 1) return undefined;
-    const resting = new Set<() => void>();
+    const resting: (() => void)[] = [];
     // On Deno, `serverClock` pauses long chains of 0 ms timers, so that sockets are read. A rest breaks the chain, so
     // it must make that pause itself.
     const pause = this.#turnPauses.pauseIfDue();

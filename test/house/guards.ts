@@ -797,8 +797,8 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients block another node by asking for the members of many large channels",
     file: "src/channel/member_queries.ts",
-    guard: "new PacedJobs(rests, TURN_CHARACTERS)",
-    instead: "new PacedJobs(rests, Infinity)",
+    guard: "rests.jobs(TURN_CHARACTERS)",
+    instead: "rests.jobs(Infinity)",
     testFile: "test/channel/channels.test.ts",
     testName:
       "a node answers queries for members over several turns, and refuses those that have waited for two seconds",
@@ -885,7 +885,7 @@ const PROTECTIONS: readonly Guard[] = [
     harm:
       "one client locks new clients out of a Node.js node by asking for a long member list again and again",
     file: "src/channel/member_lists.ts",
-    guard: "new PacedJobs(rests, TURN_CHARACTERS)",
+    guard: "rests.jobs(TURN_CHARACTERS)",
     instead: "new PacedJobs(clock, TURN_CHARACTERS)",
     testFile: "test/channel/channels.test.ts",
     testName: "a node rests between long member lists, so that it can accept new clients",

@@ -133,14 +133,14 @@ describe("on Deno, the clock of a node", () => {
 
   test("a rest lasts until the sockets have been checked, even if other work fills its time", async () => {
     const manual = new ManualClock();
-    const rests = new Rests(manual);
-    let hasFired = false;
-    rests.timed(() => manual.work(20));
-    rests.timer(0, () => hasFired = true);
+    const jobs = new Rests(manual).jobs(1);
+    let hasResumed = false;
+    void jobs.call(() => ({ result: manual.work(20), cost: 1 }));
+    void jobs.call(() => ({ result: hasResumed = true, cost: 0 }));
     await manual.turns(PAUSE_TURNS, 25);
-    expect(hasFired).toBe(!NEEDS_IDLE_TIME);
+    expect(hasResumed).toBe(!NEEDS_IDLE_TIME);
     await manual.turns(2);
-    expect(hasFired).toBe(true);
+    expect(hasResumed).toBe(true);
   });
 
   test("pauses only the 0 ms timers that continue a long chain, and can still cancel them", async () => {
