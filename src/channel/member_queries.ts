@@ -3,6 +3,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Rests } from "../lib/rests.ts";
 import { Slots } from "../lib/slots.ts";
+import { utf8Length } from "../lib/utf8_length.ts";
 import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import type { Audiences } from "./audiences.ts";
@@ -13,15 +14,15 @@ import type { Member } from "./contract.ts";
  * The asking node does not know the length of a list yet. So the first page is small, which lets many short lists
  * travel at the same time.
  */
-const FIRST_PAGE: Cursor = { after: 0, characters: 8_000 };
+const FIRST_PAGE: Cursor = { after: 0, bytes: 8_000 };
 /** A later page is as long as the whole list is estimated to be, up to this limit. */
-const PAGE_CHARACTERS_MAX = 250_000;
+const PAGE_BYTES_MAX = 250_000;
 /** The total size of the pages in flight from one node. First pages and later pages each have this limit. */
-const IN_FLIGHT_CHARACTERS = 1_024_000;
+const IN_FLIGHT_BYTES = 1_024_000;
 /** The length of a member's JSON text, apart from its ids and its `info`. */
-const MEMBER_CHARACTERS = 100;
-/** How many characters of pages the node prepares before it yields to the event loop. */
-const TURN_CHARACTERS = 2_000_000;
+const MEMBER_BYTES = 100;
+/** How many bytes of pages the node prepares before it yields to the event loop. */
+const TURN_BYTES = 2_000_000;
 /**
  * A query that has waited this long for its answer is refused, in ms. If it timed out instead, the caller would omit
  * this node's members and ask again, and the queue could grow without limit.
@@ -43,7 +44,7 @@ interface Cursor {
   /** Each node numbers its subscriptions from 1, and the page starts after this number. */
   readonly after: number;
   /** The page ends once it has about this length. */
-  readonly characters: number;
+  readonly bytes: number;
 }
 
 export interface PageQuery extends Cursor {
@@ -65,8 +66,8 @@ export class MemberQueries {
   readonly #requests: ChannelRequests;
   readonly #answers: PacedJobs;
   // Without these limits, the replies to a burst of queries would overflow a peer's send queue, or time out in it.
-  readonly #firstPages = new Slots(IN_FLIGHT_CHARACTERS);
-  readonly #laterPages = new Slots(IN_FLIGHT_CHARACTERS);
+  readonly #firstPages = new Slots(IN_FLIGHT_BYTES);
+  readonly #laterPages = new Slots(IN_FLIGHT_BYTES);
   /** How many members all unfinished lists have read. */
   #heldMembers = 0;
 
@@ -85,7 +86,7 @@ export class MemberQueries {
     this.#joined = joined;
     this.#audiences = audiences;
     this.#requests = requests;
-    this.#answers = rests.jobs(TURN_CHARACTERS);
+    this.#answers = rests.jobs(TURN_BYTES);
   }
 
   /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
@@ -110,7 +111,7 @@ export class MemberQueries {
     };
     const readInTurn = (slots: Slots, nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
       const deadline = this.#clock.now() + SLOT_WAIT_MS_MAX;
-      return slots.run(nodeId, cursor.characters, async () => {
+      return slots.run(nodeId, cursor.bytes, async () => {
         // Does not throw, because the newer queries in the queue would then fail, too.
         if (this.#clock.now() > deadline) refusals.push(overloaded(nodeId));
         if (cursor !== FIRST_PAGE && this.#heldMembers - held >= HELD_MEMBERS_MAX) {
@@ -118,7 +119,7 @@ export class MemberQueries {
         }
         let next = await readPage(nodeId, cursor);
         // Keeps the slots while they suffice, so that few long lists are incomplete in memory.
-        while (next !== null && next.characters <= cursor.characters) next = await readPage(nodeId, next);
+        while (next !== null && next.bytes <= cursor.bytes) next = await readPage(nodeId, next);
         return next;
       });
     };
@@ -147,18 +148,18 @@ export class MemberQueries {
   }
 
   /** Returns one page of the members that are connected to this node. Its cost is its approximate length. */
-  #page({ audience, after, characters }: PageQuery): { result: Page; cost: number } {
+  #page({ audience, after, bytes }: PageQuery): { result: Page; cost: number } {
     const members: Member[] = [];
     let [last, cost] = [0, 0];
     for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
       if (number <= after) continue;
-      if (cost >= characters) {
-        const listCharacters = Math.ceil(cost / members.length * this.#audiences.countOf(audience));
-        const next = { after: last, characters: Math.min(listCharacters, PAGE_CHARACTERS_MAX) };
+      if (cost >= bytes) {
+        const listBytes = Math.ceil(cost / members.length * this.#audiences.countOf(audience));
+        const next = { after: last, bytes: Math.min(listBytes, PAGE_BYTES_MAX) };
         return { result: { members, next }, cost };
       }
       members.push({ connectionId, userId, info: JSON.parse(info), nodeId: this.#nodeId, joinedAt });
-      cost += MEMBER_CHARACTERS + connectionId.length + (userId?.length ?? 0) + info.length;
+      cost += MEMBER_BYTES + utf8Length(connectionId) + utf8Length(userId ?? "") + utf8Length(info);
       last = number;
     }
     return { result: { members, next: null }, cost };

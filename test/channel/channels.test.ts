@@ -9,6 +9,7 @@ import type { Bytes } from "../../src/lib/bytes.ts";
 import { type Clock, sleep } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { Rests } from "../../src/lib/rests.ts";
+import { utf8Length } from "../../src/lib/utf8_length.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
@@ -823,7 +824,7 @@ describe("members", () => {
     const call = async (nodeId: string, _: string, { audience, after }: PageQuery): Promise<unknown> => {
       if (nodeId === "slow") await sleep(clock, 10);
       if (nodeId === "slow" || audience === "short") return { members: [], next: null };
-      return after === 0 ? { members: [], next: { after: 1, characters: 250_000 } } : { members, next: null };
+      return after === 0 ? { members: [], next: { after: 1, bytes: 250_000 } } : { members, next: null };
     };
     const context = listContext(clock);
     const queries = new MemberQueries(
@@ -1526,7 +1527,7 @@ describe("members", () => {
     const ask = () =>
       Promise.all(
         Array.from({ length: 10 }, () =>
-          codeOf(queries.answer({ audience: "room", after: 1, characters: 250_000 }))),
+          codeOf(queries.answer({ audience: "room", after: 1, bytes: 250_000 }))),
       );
     view.pause(); // The next turn begins late.
     const late = ask();
@@ -1537,6 +1538,17 @@ describe("members", () => {
     const punctual = ask();
     await clock.advance(10);
     expect(await punctual).toEqual(Array(10).fill("resolved"));
+  });
+
+  test("the size of a page of members is limited in bytes, so that non-ASCII text cannot overflow a link", async () => {
+    const text = "名".repeat(80);
+    const member = { connectionId: text, userId: text, info: JSON.stringify(text), joinedAt: 1 };
+    const members = Array.from({ length: 1_000 }, (_, at) => ({ ...member, number: at + 1 }));
+    const audiences = { of: () => members, countOf: () => members.length };
+    const queries = new MemberQueries(listContext(new SimClock()), audiences as never, {} as never);
+    const page = await queries.answer({ audience: "room", after: 0, bytes: 100_000 });
+    expect(utf8Length(JSON.stringify(page))).toBeGreaterThan(90_000);
+    expect(utf8Length(JSON.stringify(page))).toBeLessThan(101_000);
   });
 
   test("a node rests between long member lists, so that it can accept new clients", async () => {
@@ -1554,7 +1566,7 @@ describe("members", () => {
     const queries = new MemberQueries(context, audiences as never, {} as never);
     const lists = new MemberLists(context, audiences as never, queries, { flush: () => 0 } as never);
     for (let requests = 0; requests < 3; requests++) {
-      void queries.answer({ audience: "room", after: 0, characters: 8_000 });
+      void queries.answer({ audience: "room", after: 0, bytes: 8_000 });
       void lists.forClient("room", {} as never, () => {});
     }
     await clock.advance(100);
@@ -1570,7 +1582,7 @@ describe("members", () => {
       pages++;
       await sleep(clock, 10);
       waiting--;
-      return { members: [], next: after < 9 ? { after: after + 1, characters: 10_000 } : null };
+      return { members: [], next: after < 9 ? { after: after + 1, bytes: 10_000 } : null };
     };
     const audiences = { nodesOf: () => ["overloaded", "healthy"] };
     const context = listContext(clock);

@@ -797,7 +797,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients block another node by asking for the members of many large channels",
     file: "src/channel/member_queries.ts",
-    guard: "rests.jobs(TURN_CHARACTERS)",
+    guard: "rests.jobs(TURN_BYTES)",
     instead: "rests.jobs(Infinity)",
     testFile: "test/channel/channels.test.ts",
     testName:
@@ -806,7 +806,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client that asks for the members of many large channels makes the lists of other clients fail",
     file: "src/channel/member_queries.ts",
-    guard: "#laterPages = new Slots(IN_FLIGHT_CHARACTERS)",
+    guard: "#laterPages = new Slots(IN_FLIGHT_BYTES)",
     instead: "#laterPages = new Slots(Infinity)",
     testFile: "test/channel/channels.test.ts",
     testName:
