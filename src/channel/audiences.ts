@@ -153,10 +153,6 @@ export class Audiences {
     return this.#weight + excess >= nodeSubscriptionsMax;
   }
 
-  get hasLocalMembers(): boolean {
-    return this.#memberClaims.table.countOf(this.#memberClaims.self) > 0;
-  }
-
   get weight(): number {
     return this.#weight;
   }

@@ -193,11 +193,6 @@ export class Channels {
     return this.#audiences.synced;
   }
 
-  /** Whether any connection of this node is in a channel with `presence`. */
-  get hasLocalMembers(): boolean {
-    return this.#audiences.hasLocalMembers;
-  }
-
   /** Whether this node has reached `nodeSubscriptionsMax`. */
   get isFull(): boolean {
     return this.#audiences.isFull;

@@ -1,4 +1,3 @@
-import type { Channels } from "../channel/channels.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -9,14 +8,7 @@ import type { RaftPart } from "../raft/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
 import type { ClusterEvents, DrainBatch, DrainReport } from "./contract.ts";
 import type { DrainSettings } from "./drain_options.ts";
-import {
-  ARRIVED_SHARE,
-  BATCH_MS_MAX,
-  BATCH_SIZE_FIRST,
-  BATCH_SIZE_MIN,
-  batchSizeToFinish,
-  nextBatchSize,
-} from "./drain_pace.ts";
+import { ARRIVED_SHARE, BATCH_MS_MAX, BATCH_SIZE_FIRST, nextBatchSize } from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
 import type { Redirects } from "./redirects.ts";
@@ -47,7 +39,6 @@ export interface DrainParts {
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
-  readonly channels: Pick<Channels, "hasLocalMembers">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
@@ -151,7 +142,7 @@ export class Drain {
   }
 
   async #run(noticeMs: number, deadlineMs: number): Promise<DrainReport> {
-    const { channels, clock, directory, redirects, statuses, streams } = this.#parts;
+    const { clock, directory, redirects, statuses, streams } = this.#parts;
     const startedAt = clock.now();
     // Does not wait for clients that an earlier drain redirected and that never reconnected.
     this.#missing.clear();
@@ -165,8 +156,6 @@ export class Drain {
     const reservedMs = Math.min(deadlineMs, LAST_CALL_MS);
     await this.#until(startedAt + noticeMs, () => clock.now() >= this.#deadline - reservedMs);
     this.#isGivingNotice = false;
-    // Members must reconnect within `leaveDelayMs`, and the last clients of a large batch may need longer.
-    if (channels.hasLocalMembers) this.#batchSize = BATCH_SIZE_MIN;
     while (!this.#isOver) {
       const batch = this.#nextBatch();
       if (batch.length > 0) {
@@ -207,15 +196,13 @@ export class Drain {
    * request open. The node uses the remaining time to send the outstanding replies.
    */
   #nextBatch(): LocalConnection[] {
-    const untilLastCallMs = this.#deadline - LAST_CALL_MS - this.#parts.clock.now();
-    const isLastCall = untilLastCallMs <= 0;
-    const size = Math.max(this.#batchSize, batchSizeToFinish(this.#left(), untilLastCallMs));
+    const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
     const batch: LocalConnection[] = [];
     for (const connection of this.#parts.directory.localConnections()) {
       const { outbox } = connection;
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
-      if (batch.push(connection) === size) break;
+      if (batch.push(connection) === this.#batchSize) break;
     }
     return batch;
   }

@@ -1,4 +1,4 @@
-/** The number of clients in the first batch, unless the node has members of presence channels. */
+/** The number of clients in the first batch. */
 export const BATCH_SIZE_FIRST = 1_000;
 export const BATCH_SIZE_MIN = 100;
 export const BATCH_SIZE_MAX = 10_000;
@@ -25,13 +25,4 @@ export function nextBatchSize(size: number, arrivedAfterMs: number): number {
   if (arrivedAfterMs <= FAST_MS) return Math.min(size * 2, BATCH_SIZE_MAX);
   if (arrivedAfterMs >= SLOW_MS) return Math.max(Math.ceil(size / 2), BATCH_SIZE_MIN);
   return size;
-}
-
-/**
- * Returns the batch size that moves `clients` within `ms`, even if every batch is slow. Never returns more than
- * `BATCH_SIZE_FIRST`, because a larger batch is safe only after a fast one.
- */
-export function batchSizeToFinish(clients: number, ms: number): number {
-  const batches = Math.max(Math.floor(ms / BATCH_MS_MAX), 1);
-  return Math.min(Math.ceil(clients / batches), BATCH_SIZE_FIRST);
 }

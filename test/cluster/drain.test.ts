@@ -189,37 +189,6 @@ describe("a leaving node", () => {
     await sim.stop();
   });
 
-  test("the members of a presence channel do not leave if the other node needs 8 ms for each of them", async () => {
-    const sim = new SimCluster(64);
-    let busyUntil = 0;
-    const crowd = new Crowd(sim, () => {
-      busyUntil = Math.max(busyUntil, sim.clock.now()) + 8;
-      return busyUntil - sim.clock.now();
-    });
-    const options = { channels: { room: { presence: true } } };
-    const [a, b] = [await crowd.node("a", options), await crowd.node("b", options)];
-    await sim.whole();
-    for (const { cluster } of [a, b]) {
-      cluster.on("connectionopen", ({ connectionId }) => void cluster.channel("room").add(connectionId));
-    }
-    for (let index = 0; index < 1_000; index++) crowd.connect(a, `client-${index}`);
-    await sim.clock.advance(1_000);
-    let leaves = 0;
-    b.cluster.channel("room").on("leave", () => leaves++);
-    expect(await leave(sim, a)).toMatchObject({ moved: 1_000 });
-    await sim.clock.advance(6_000);
-    expect(leaves).toBe(0);
-    expect(await sim.settle(b.cluster.channel("room").members())).toHaveLength(1_000);
-    await sim.stop();
-  });
-
-  test("batches stay large enough to redirect slow clients before the deadline", async () => {
-    const { sim, crowd, nodes: [a] } = await three(64, () => 1_900);
-    for (let index = 0; index < 3_000; index++) crowd.connect(a, `client-${index}`);
-    expect(await leave(sim, a, 15_000)).toMatchObject({ moved: 3_000, timedOut: 0 });
-    await sim.stop();
-  });
-
   test("shutdown waits only a few seconds for clients that never reconnect, and reports them", async () => {
     const { sim, crowd, nodes: [a] } = await three(65, () => 1e9);
     for (let index = 0; index < 10; index++) crowd.connect(a, `client-${index}`);
