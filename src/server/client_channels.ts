@@ -419,7 +419,8 @@ export class ClientChannels {
     const isNew = !channels.isSubscribed(this.#connectionId, channel);
     // The node may have become full while `authorize` was deciding.
     if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
-    if (isNew && confirm && this.#peerWaits?.isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
+    const isChange = isNew || info !== undefined;
+    if (isChange && confirm && this.#peerWaits?.isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
     const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {
       info,
       presence,

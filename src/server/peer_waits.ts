@@ -14,7 +14,7 @@ export class PeerWaits {
   }
 
   /**
-   * Whether the client must not enter further channels for now. Each subscription is a change that the links must
+   * Whether the client must not enter further channels or change its `info` for now. Each is a change that the links must
    * carry. A client that joins and leaves faster than that would make the subscriptions of all clients wait.
    */
   get isFull(): boolean {

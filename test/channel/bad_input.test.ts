@@ -1429,6 +1429,23 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("a client cannot change its info while 2,000 of its subscriptions wait for a peer", async () => {
+    const { sim, node } = await withSilentPeer();
+    let calls = 0;
+    const eve = clientOf(node, "eve", ({ action }) => action === "publish" || { info: ++calls });
+    const subscribe = (): Promise<string> =>
+      codeOf(eve.answer(request(TOPIC.subscribe, PAYLOADS.subscribe("home"))));
+    const granted = names(2_000).map(subscribe);
+    await sim.clock.advance(100);
+    // Evicts the cached right, so that `authorize` is asked for a new info.
+    for (const name of names(4_096)) {
+      await sim.settle(eve.answer(request(TOPIC.publish, PAYLOADS.publish(name))));
+    }
+    expect(await sim.settle(subscribe())).toBe("handler-failed");
+    expect(new Set(await sim.settle(Promise.all(granted)))).toEqual(new Set(["resolved"]));
+    await sim.stop();
+  });
+
   test("add() limits the calls that wait for a silent peer, but only beyond one for each subscription", async () => {
     const { sim, node } = await withSilentPeer();
     const add = (id: string, name: string): Promise<string> => codeOf(node.cluster.channel(name).add(id));
