@@ -323,6 +323,11 @@ export class Channels {
     return this.#memberLists.forClient(name, sink, checkWanted, isRepeat);
   }
 
+  /** See `MemberLists.reloadCostOf`. */
+  reloadCostOf(sink: ConnectionSink): number {
+    return this.#memberLists.reloadCostOf(sink);
+  }
+
   /**
    * Returns the first `limit` channels in the order of their names, each with its number of connected
    * members. Each returned name begins with `prefix` and sorts after `after`. A channel stays in the list for

@@ -1,3 +1,4 @@
+import type { Channels } from "../channel/channels.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -8,7 +9,14 @@ import type { RaftPart } from "../raft/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
 import type { ClusterEvents, DrainBatch, DrainReport } from "./contract.ts";
 import type { DrainSettings } from "./drain_options.ts";
-import { ARRIVED_SHARE, BATCH_MS_MAX, BATCH_SIZE_FIRST, nextBatchSize } from "./drain_pace.ts";
+import {
+  ARRIVED_SHARE,
+  BATCH_MS_MAX,
+  BATCH_RELOAD_COST_MAX,
+  BATCH_SIZE_FIRST,
+  BATCH_SIZE_MIN,
+  nextBatchSize,
+} from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
 import type { Redirects } from "./redirects.ts";
@@ -39,6 +47,7 @@ export interface DrainParts {
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
+  readonly channels: Pick<Channels, "reloadCostOf">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
@@ -198,11 +207,14 @@ export class Drain {
   #nextBatch(): LocalConnection[] {
     const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
     const batch: LocalConnection[] = [];
+    let reloadCost = 0;
     for (const connection of this.#parts.directory.localConnections()) {
       const { outbox } = connection;
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
       if (batch.push(connection) === this.#batchSize) break;
+      reloadCost += this.#parts.channels.reloadCostOf(outbox.sink);
+      if (reloadCost >= BATCH_RELOAD_COST_MAX && batch.length >= BATCH_SIZE_MIN && !isLastCall) break;
     }
     return batch;
   }
@@ -220,7 +232,9 @@ export class Drain {
     });
     const ms = Math.round(clock.now() - startedAt);
     this.#batches.push({ size: batch.length, arrived: arrived(), ms });
-    this.#batchSize = nextBatchSize(this.#batchSize, ms);
+    const next = nextBatchSize(this.#batchSize, ms);
+    // Only a batch of the full size shows that a larger one is safe.
+    if (next < this.#batchSize || batch.length === this.#batchSize) this.#batchSize = next;
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: batch.length, ms });
   }
 

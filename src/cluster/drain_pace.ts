@@ -3,6 +3,11 @@ export const BATCH_SIZE_FIRST = 1_000;
 export const BATCH_SIZE_MIN = 100;
 export const BATCH_SIZE_MAX = 10_000;
 /**
+ * A batch ends early once its clients will reload lists with this many members in total, which takes about a second.
+ * Otherwise, the last clients of the batch could reconnect later than `leaveDelayMs`, so they would leave and join.
+ */
+export const BATCH_RELOAD_COST_MAX = 300_000;
+/**
  * The next batch is redirected once this fraction of the previous batch has reconnected. The node does not
  * wait for all clients, because some may never reconnect.
  */

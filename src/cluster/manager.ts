@@ -150,6 +150,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       links,
       directory,
       raft,
+      channels: this.#channels,
       streams: this.#streams,
       statuses: this.#statuses,
       overview: this.#overview,

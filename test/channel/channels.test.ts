@@ -1562,7 +1562,10 @@ describe("members", () => {
     // Each step takes 40 ms, during which no timer fires.
     const now = (): number => clock.now() + 40 * steps.length;
     const context = listContext({ now, wallTime: now, timer: (ms, fire) => clock.timer(ms, fire) });
-    const audiences = { of: () => slowly("page"), presenceOf: () => ({ members: () => slowly("list") }) };
+    const audiences = {
+      of: () => slowly("page"),
+      presenceOf: () => ({ members: () => slowly("list"), count: () => 1 }),
+    };
     const queries = new MemberQueries(context, audiences as never, {} as never);
     const lists = new MemberLists(context, audiences as never, queries, { flush: () => 0 } as never);
     for (let requests = 0; requests < 3; requests++) {

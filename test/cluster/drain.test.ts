@@ -751,3 +751,61 @@ describe("a change of the secret", () => {
     },
   );
 });
+
+describe("a leaving node with members of presence channels", () => {
+  /** Connects 1,000 clients to node a, each in the channel `roomOf(id)`. Node b admits them one at a time. */
+  async function crowded(roomOf: (id: string) => string, loadsList: boolean, reconnectMs = 8) {
+    const sim = new SimCluster(64);
+    let busyUntil = 0;
+    const crowd = new Crowd(sim, () => {
+      busyUntil = Math.max(busyUntil, sim.clock.now()) + reconnectMs;
+      return busyUntil - sim.clock.now();
+    });
+    const options = { channels: { "room*": { presence: true } } };
+    const [a, b] = [await crowd.node("a", options), await crowd.node("b", options)];
+    await sim.whole();
+    const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
+    const lists = ids.map((id) => {
+      const sink = crowd.connect(a, id);
+      return loadsList && a.cluster.serving.channels.membersJson(roomOf(id), sink, () => {});
+    });
+    await sim.settle(Promise.all(lists));
+    await sim.settle(Promise.all(ids.map((id) => a.cluster.channel(roomOf(id)).add(id))));
+    b.cluster.on("connectionopen", ({ connectionId: id }) => void b.cluster.channel(roomOf(id)).add(id));
+    return { sim, crowd, a, b };
+  }
+
+  test("clients that load a long member list move in smaller batches, so that they do not leave", async () => {
+    const { sim, a, b } = await crowded(() => "room", true);
+    let leaves = 0;
+    b.cluster.channel("room").on("leave", () => leaves++);
+    expect(await leave(sim, a)).toMatchObject({ moved: 1_000 });
+    await sim.clock.advance(6_000);
+    expect(leaves).toBe(0);
+    expect(await sim.settle(b.cluster.channel("room").members())).toHaveLength(1_000);
+    await sim.stop();
+  });
+
+  test("clients that load a long member list move in batches of the usual size if the deadline is near", async () => {
+    const { sim, a } = await crowded(() => "room", true);
+    expect((await leave(sim, a, 2_000)).batches).toMatchObject([{ size: 1_000 }]);
+    await sim.stop();
+  });
+
+  test("small batches that reconnect fast do not make a later batch larger", async () => {
+    const { sim, crowd, a } = await crowded(() => "room", true, 0.1);
+    for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
+    const sizes = (await leave(sim, a)).batches.map(({ size }) => size);
+    expect(sizes).toEqual([300, 300, 300, 1_000, 1_100]);
+    await sim.stop();
+  });
+
+  test.each([
+    ["no member list", () => "room", false],
+    ["a short member list", (id: string) => `room-${id.at(-1)}`, true],
+  ])("clients that load %s move in batches of the usual size", async (_, roomOf, loadsList) => {
+    const { sim, a } = await crowded(roomOf, loadsList);
+    expect((await leave(sim, a)).batches).toMatchObject([{ size: 1_000 }]);
+    await sim.stop();
+  });
+});
