@@ -150,6 +150,7 @@ export class MemberQueries {
   /** Returns one page of the members that are connected to this node. Its cost is its approximate length. */
   #page({ audience, after, bytes }: PageQuery): { result: Page; cost: number } {
     const members: Member[] = [];
+    const fixedBytes = MEMBER_BYTES + utf8Length(this.#nodeId);
     let [last, cost] = [0, 0];
     for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
       if (number <= after) continue;
@@ -159,7 +160,7 @@ export class MemberQueries {
         return { result: { members, next }, cost };
       }
       members.push({ connectionId, userId, info: JSON.parse(info), nodeId: this.#nodeId, joinedAt });
-      cost += MEMBER_BYTES + utf8Length(connectionId) + utf8Length(userId ?? "") + utf8Length(info);
+      cost += fixedBytes + utf8Length(connectionId) + utf8Length(userId ?? "") + utf8Length(info);
       last = number;
     }
     return { result: { members, next: null }, cost };

@@ -1545,7 +1545,8 @@ describe("members", () => {
     const member = { connectionId: text, userId: text, info: JSON.stringify(text), joinedAt: 1 };
     const members = Array.from({ length: 1_000 }, (_, at) => ({ ...member, number: at + 1 }));
     const audiences = { of: () => members, countOf: () => members.length };
-    const queries = new MemberQueries(listContext(new SimClock()), audiences as never, {} as never);
+    const context = { ...listContext(new SimClock()), links: { nodeId: "n".repeat(128) } };
+    const queries = new MemberQueries(context, audiences as never, {} as never);
     const page = await queries.answer({ audience: "room", after: 0, bytes: 100_000 });
     expect(utf8Length(JSON.stringify(page))).toBeGreaterThan(90_000);
     expect(utf8Length(JSON.stringify(page))).toBeLessThan(101_000);
