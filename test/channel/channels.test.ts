@@ -787,7 +787,9 @@ describe("members", () => {
   test("clients share one query for a channel's members, even while the lists of another channel use up each turn", async () => {
     const clock = new SimClock();
     const long = ["x".repeat(1_000_000)];
-    const audiences = { presenceOf: (name: string) => name === "busy" ? { members: () => long } : undefined };
+    const audiences = {
+      presenceOf: (name: string) => name === "busy" ? { members: () => long, count: () => 1 } : undefined,
+    };
     // Each query builds a list, which stays in memory until its clients are answered.
     let count = 0;
     const queries = { list: () => (count++, Promise.resolve([])) };
