@@ -126,7 +126,10 @@ export class MemberLists {
     }, name);
   }
 
-  /** Estimates how many members a client will load after a reconnect: those of its largest list. */
+  /**
+   * Estimates how many members a client will load after a reconnect. Returns the current size of the largest
+   * presence channel whose members it has requested.
+   */
   reloadCostOf(sink: ConnectionSink): number {
     const name = this.#largest.get(sink);
     return name === undefined ? 0 : this.#audiences.presenceOf(name)?.count() ?? 0;

@@ -19,7 +19,7 @@ const FIRST_PAGE: Cursor = { after: 0, bytes: 8_000 };
 const PAGE_BYTES_MAX = 250_000;
 /** The total size of the pages in flight from one node. First pages and later pages each have this limit. */
 const IN_FLIGHT_BYTES = 1_024_000;
-/** The length of a member's JSON text, apart from its ids and its `info`. */
+/** The size of a member's JSON text in bytes, apart from its ids and its `info`. */
 const MEMBER_BYTES = 100;
 /** How many bytes of pages the node prepares before it yields to the event loop. */
 const TURN_BYTES = 2_000_000;
@@ -43,7 +43,7 @@ const HELD_MEMBERS_MAX = 2_000_000;
 interface Cursor {
   /** Each node numbers its subscriptions from 1, and the page starts after this number. */
   readonly after: number;
-  /** The page ends once it has about this length. */
+  /** The page ends once it has about this many bytes. */
   readonly bytes: number;
 }
 
@@ -147,7 +147,7 @@ export class MemberQueries {
     });
   }
 
-  /** Returns one page of the members that are connected to this node. Its cost is its approximate length. */
+  /** Returns one page of the members that are connected to this node. Its cost is its approximate size in bytes. */
   #page({ audience, after, bytes }: PageQuery): { result: Page; cost: number } {
     const members: Member[] = [];
     const fixedBytes = MEMBER_BYTES + utf8Length(this.#nodeId);

@@ -68,8 +68,8 @@ export interface ConnectOptions {
   /**
    * Returns query parameters for the URL, for example `{ token: await freshToken() }`. Called before every
    * attempt to connect, also after a redirect. If the function throws, the attempt fails. Also called shortly
-   * before the credentials expire (`Identity.expiresAt`), to renew them while the connection stays open. A
-   * renewal keeps the connection's original value of each parameter that the function omits.
+   * before the credentials expire (`Identity.expiresAt`), to renew them while the connection stays open. If
+   * the function omits a parameter during a renewal, the value from the connection's URL is used.
    */
   readonly query?:
     | (() => Readonly<Record<string, string>> | Promise<Readonly<Record<string, string>>>)

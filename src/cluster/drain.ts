@@ -14,7 +14,7 @@ import {
   BATCH_MS_MAX,
   BATCH_RELOAD_COST_MAX,
   BATCH_SIZE_FIRST,
-  BATCH_SIZE_MIN,
+  batchSizeToFinish,
   nextBatchSize,
 } from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
@@ -205,7 +205,9 @@ export class Drain {
    * request open. The node uses the remaining time to send the outstanding replies.
    */
   #nextBatch(): LocalConnection[] {
-    const isLastCall = this.#parts.clock.now() >= this.#deadline - LAST_CALL_MS;
+    const untilLastCallMs = this.#deadline - LAST_CALL_MS - this.#parts.clock.now();
+    const isLastCall = untilLastCallMs <= 0;
+    const sizeMin = batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
     const batch: LocalConnection[] = [];
     let reloadCost = 0;
     for (const connection of this.#parts.directory.localConnections()) {
@@ -214,7 +216,7 @@ export class Drain {
       if (outbox.openRequests > 0 && !isLastCall) continue;
       if (batch.push(connection) === this.#batchSize) break;
       reloadCost += this.#parts.channels.reloadCostOf(outbox.sink);
-      if (reloadCost >= BATCH_RELOAD_COST_MAX && batch.length >= BATCH_SIZE_MIN && !isLastCall) break;
+      if (reloadCost >= BATCH_RELOAD_COST_MAX && batch.length >= sizeMin) break;
     }
     return batch;
   }

@@ -3,8 +3,9 @@ export const BATCH_SIZE_FIRST = 1_000;
 export const BATCH_SIZE_MIN = 100;
 export const BATCH_SIZE_MAX = 10_000;
 /**
- * A batch ends early once its clients will reload lists with this many members in total, which takes about a second.
- * Otherwise, the last clients of the batch could reconnect later than `leaveDelayMs`, so they would leave and join.
+ * A batch ends early once the lists that its clients will reload have this many members in total. One node needs
+ * about a second to encode them. In a larger batch, the last clients could reconnect after `leaveDelayMs`, which
+ * causes `leave` and `join` events.
  */
 export const BATCH_RELOAD_COST_MAX = 300_000;
 /**
@@ -30,4 +31,12 @@ export function nextBatchSize(size: number, arrivedAfterMs: number): number {
   if (arrivedAfterMs <= FAST_MS) return Math.min(size * 2, BATCH_SIZE_MAX);
   if (arrivedAfterMs >= SLOW_MS) return Math.max(Math.ceil(size / 2), BATCH_SIZE_MIN);
   return size;
+}
+
+/**
+ * Returns how large the batches must be to move `clients` within `leftMs`, if each batch takes `batchMs`. No batch
+ * ends early below this size, because the clients that remain at the deadline are all redirected at once.
+ */
+export function batchSizeToFinish(clients: number, batchMs: number, leftMs: number): number {
+  return leftMs <= 0 ? Infinity : Math.max(clients * batchMs / leftMs, BATCH_SIZE_MIN);
 }

@@ -7,7 +7,7 @@ import { NameMap } from "./name_map.ts";
  */
 export type Job = Iterator<number, number | void>;
 
-/** The part of a `Clock` that `PacedJobs` needs. It never cancels a timer. */
+/** The part of a `Clock` that is needed here. `PacedJobs` never cancels a timer. */
 interface Timers {
   timer(delayMs: number, fire: () => void): unknown;
 }

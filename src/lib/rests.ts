@@ -37,7 +37,7 @@ export class Rests {
     });
   }
 
-  /** Adds the estimated time of work that a step causes, but that happens after the step. */
+  /** Adds the estimated duration of work that happens after a step, such as socket writes. */
   add(workMs: number): void {
     this.#workMs += workMs;
   }

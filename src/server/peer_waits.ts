@@ -14,8 +14,8 @@ export class PeerWaits {
   }
 
   /**
-   * Whether the client must not enter further channels or change its `info` for now. Each is a change that the links must
-   * carry. A client that joins and leaves faster than that would make the subscriptions of all clients wait.
+   * Whether the client must not enter further channels or change its `info` for now. The links must carry each of
+   * these changes. A client that makes them faster than that would make the subscriptions of all clients wait.
    */
   get isFull(): boolean {
     return this.#waits.size >= this.#load.firstShare;

@@ -1437,7 +1437,7 @@ describe("a node on which too many channel requests wait", () => {
       codeOf(eve.answer(request(TOPIC.subscribe, PAYLOADS.subscribe("home"))));
     const granted = names(2_000).map(subscribe);
     await sim.clock.advance(100);
-    // Evicts the cached right, so that `authorize` is asked for a new info.
+    // Evicts the cached right, so that `authorize` runs again and returns a new `info`.
     for (const name of names(4_096)) {
       await sim.settle(eve.answer(request(TOPIC.publish, PAYLOADS.publish(name))));
     }

@@ -754,12 +754,12 @@ describe("a change of the secret", () => {
 
 describe("a leaving node with members of presence channels", () => {
   /** Connects 1,000 clients to node a, each in the channel `roomOf(id)`. Node b admits them one at a time. */
-  async function crowded(roomOf: (id: string) => string, loadsList: boolean, reconnectMs = 8) {
+  async function crowded(roomOf: (id: string) => string, loadsList: boolean, admitMs = 8, latencyMs = 0) {
     const sim = new SimCluster(64);
     let busyUntil = 0;
     const crowd = new Crowd(sim, () => {
-      busyUntil = Math.max(busyUntil, sim.clock.now()) + reconnectMs;
-      return busyUntil - sim.clock.now();
+      busyUntil = Math.max(busyUntil, sim.clock.now()) + admitMs;
+      return busyUntil - sim.clock.now() + latencyMs;
     });
     const options = { channels: { "room*": { presence: true } } };
     const [a, b] = [await crowd.node("a", options), await crowd.node("b", options)];
@@ -775,7 +775,7 @@ describe("a leaving node with members of presence channels", () => {
     return { sim, crowd, a, b };
   }
 
-  test("clients that load a long member list move in smaller batches, so that they do not leave", async () => {
+  test("clients that load a long member list move in smaller batches, so that no leave event fires", async () => {
     const { sim, a, b } = await crowded(() => "room", true);
     let leaves = 0;
     b.cluster.channel("room").on("leave", () => leaves++);
@@ -786,13 +786,19 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
+  test("batches of clients that load a long member list stay large enough to meet the deadline", async () => {
+    const { sim, a } = await crowded(() => "room", true, 0, 1_400);
+    expect(await leave(sim, a, 5_000)).toMatchObject({ moved: 1_000, timedOut: 0 });
+    await sim.stop();
+  });
+
   test("clients that load a long member list move in batches of the usual size if the deadline is near", async () => {
     const { sim, a } = await crowded(() => "room", true);
     expect((await leave(sim, a, 2_000)).batches).toMatchObject([{ size: 1_000 }]);
     await sim.stop();
   });
 
-  test("small batches that reconnect fast do not make a later batch larger", async () => {
+  test("the batch size does not grow after a batch that ended early", async () => {
     const { sim, crowd, a } = await crowded(() => "room", true, 0.1);
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     const sizes = (await leave(sim, a)).batches.map(({ size }) => size);
