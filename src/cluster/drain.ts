@@ -235,7 +235,7 @@ export class Drain {
     const ms = Math.round(clock.now() - startedAt);
     this.#batches.push({ size: batch.length, arrived: arrived(), ms });
     const next = nextBatchSize(this.#batchSize, ms);
-    // Only a batch of the full size shows that a larger one is safe.
+    // Increases the size only after a full batch. A partial batch says nothing about the capacity of the other nodes.
     if (next < this.#batchSize || batch.length === this.#batchSize) this.#batchSize = next;
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: batch.length, ms });
   }

@@ -15,7 +15,7 @@ export class PeerWaits {
 
   /**
    * Whether the client must not enter further channels or change its `info` for now. The links must carry each of
-   * these changes. A client that makes them faster than that would make the subscriptions of all clients wait.
+   * these changes. If one client made changes faster than the links carry them, everybody's subscriptions would wait.
    */
   get isFull(): boolean {
     return this.#waits.size >= this.#load.firstShare;
