@@ -207,16 +207,18 @@ export class Drain {
   #nextBatch(): LocalConnection[] {
     const untilLastCallMs = this.#deadline - LAST_CALL_MS - this.#parts.clock.now();
     const isLastCall = untilLastCallMs <= 0;
-    const sizeMin = batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
     const batch: LocalConnection[] = [];
     let reloadCost = 0;
+    let sizeMin: number | undefined;
     for (const connection of this.#parts.directory.localConnections()) {
       const { outbox } = connection;
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
       if (batch.push(connection) === this.#batchSize) break;
       reloadCost += this.#parts.channels.reloadCostOf(outbox.sink);
-      if (reloadCost >= BATCH_RELOAD_COST_MAX && batch.length >= sizeMin) break;
+      if (reloadCost < BATCH_RELOAD_COST_MAX) continue;
+      sizeMin ??= batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
+      if (batch.length >= sizeMin) break;
     }
     return batch;
   }
