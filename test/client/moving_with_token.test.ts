@@ -72,6 +72,7 @@ test("after a redirect to a configured URL without a query, the client sends its
   await using client = await connect([`${a.url}/ws?token=token-of-alice`, `${b.url}/ws`]);
   await a.cluster.shutdown({ deadlineMs: 5_000 });
   await until("the client has moved", () => client.nodeId === "b");
+  expect(queries).toEqual(["?token=token-of-alice", "?token=token-of-alice"]);
 });
 
 test('a client without the SDK gets a redirect that contains the query of its URL. If this redirect is too long, the client gets {"reconnect":true}', async () => {
