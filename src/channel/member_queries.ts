@@ -21,7 +21,7 @@ const PAGE_BYTES_MAX = 250_000;
 const IN_FLIGHT_BYTES = 1_024_000;
 /** The size of a member's JSON text in bytes, apart from its ids and its `info`. */
 const MEMBER_BYTES = 100;
-/** How many bytes of pages the node prepares before it yields to the event loop. */
+/** The node yields to the event loop after it has built pages with this total size, in bytes. */
 const TURN_BYTES = 2_000_000;
 /**
  * A query that has waited this long for its answer is refused, in ms. If it timed out instead, the caller would omit

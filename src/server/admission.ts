@@ -90,7 +90,7 @@ function isSameOrigin(allowed: URL | null, page: URL): boolean {
   return allowed?.protocol === page.protocol && allowed.host === page.host && page.host !== "";
 }
 
-/** Whether `allowed` is a loopback URL with the scheme and port of `page`, which must be on loopback too. */
+/** Whether `allowed` is a loopback URL with the same scheme and port as `page`. Does not check the host of `page`. */
 function isLoopbackAlias(allowed: URL | null, page: URL): boolean {
   return allowed?.protocol === page.protocol && allowed.port === page.port && isLoopback(allowed.hostname);
 }

@@ -1700,7 +1700,7 @@ function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
   return { sink: new FakeSink(clock), options, queuedBytes: 0, send } as unknown as Outbox;
 }
 
-/** Stands in for a channel's presence. `emit` calls the listener that was passed to `watch`. */
+/** A fake `ChannelPresence`. `emit` calls the listener that was passed to `watch`. */
 function fakePresence() {
   let listener: (event: "join", member: Member) => void = () => {};
   const watch = (given: typeof listener) => {

@@ -253,7 +253,7 @@ describe("query", () => {
 });
 
 describe("when a redirect fails with an error that is normally final", () => {
-  /** Redirects a client to `target`. Returns the hosts that it opened sockets to, and whether it is connected. */
+  /** Redirects a client to `target`. Returns the hosts that the client tried, and whether it ends up connected. */
   async function afterRedirect(target: string): Promise<[string[], boolean]> {
     const clock = new SimClock();
     const node = new FakeNode((socket) =>
