@@ -7,7 +7,7 @@
  * claims agree on the winner, in whatever order the claims arrived.
  *
  * The table is built for a million claims. An index leads from an id to the slot of the winner, and arrays
- * hold the claims by slot. Only ids with several claims need an entry in `#weaker`.
+ * hold the claims by slot. The claims on one id form a chain, strongest first.
  *
  * Each claim belongs to a *generation* of its owner. A snapshot is received into a new generation. When the
  * snapshot is complete, the old generation is dropped, and with it every claim that the snapshot did not
@@ -75,8 +75,6 @@ const SLOTS_AT_FIRST = 256;
 export class ClaimTable {
   /** Maps an id to the slot of its strongest claim, which is the claim with the latest stamp. */
   readonly #heads: IdIndex;
-  /** Maps a slot to the slot of the next weaker claim on the same id. */
-  readonly #weaker = new Map<number, number>();
   /**
    * A generation is a group of claims that have the same owner and are dropped together. Dropping a
    * generation sets its element in this array to `undefined`.
@@ -101,6 +99,11 @@ export class ClaimTable {
   #handleLow = new Uint32Array(SLOTS_AT_FIRST);
   #handleHigh = new Uint16Array(SLOTS_AT_FIRST);
   #stamps = new Float64Array(SLOTS_AT_FIRST);
+  /**
+   * The slot of the next weaker claim on the same id, or NONE. Every node may claim a popular channel, and each change
+   * walks the whole chain. With a Map, the snapshots of 30 such nodes would block a node for seconds.
+   */
+  #weaker = new Int32Array(SLOTS_AT_FIRST);
   /** The claims' values. Sparse, because a value is optional. */
   readonly #values: string[] = [];
   #firstFree = NONE;
@@ -187,7 +190,8 @@ export class ClaimTable {
 
   /** Whether there may be more than one claim on `id`. */
   contested(id: string): boolean {
-    return this.#weaker.size > 0 && this.#next(this.#heads.find(id)) !== NONE;
+    const head = this.#heads.find(id);
+    return head !== NONE && this.#next(head) !== NONE;
   }
 
   ownerAt(slot: number): Owner {
@@ -341,7 +345,7 @@ export class ClaimTable {
   }
 
   #next(slot: number): number {
-    return this.#weaker.get(slot) ?? NONE;
+    return this.#weaker[slot] as number;
   }
 
   /**
@@ -353,18 +357,14 @@ export class ClaimTable {
    */
   #rebuild(id: string, head: number, removed: Owner | undefined, added: number): WinnerChange {
     const previous = { owner: this.ownerAt(head), value: this.valueAt(head) };
-    const claims = added === NONE ? [] : [added];
+    const claims: number[] = [];
     const freed: number[] = [];
-    for (let slot = head, next = NONE; slot !== NONE; slot = next) {
-      next = this.#next(slot);
-      if (next !== NONE) this.#weaker.delete(slot);
+    for (let slot = head; slot !== NONE; slot = this.#next(slot)) {
       const owner = this.#generationAt(slot)?.owner;
       (owner === undefined || owner === removed ? freed : claims).push(slot);
     }
-    if (claims.length > 1) claims.sort((a, b) => this.#order(a, b));
-    for (let at = 1; at < claims.length; at++) {
-      this.#weaker.set(claims[at - 1] as number, claims[at] as number);
-    }
+    if (added !== NONE) claims.splice(claims.findLastIndex((slot) => this.#beats(slot, added)) + 1, 0, added);
+    claims.forEach((slot, at) => this.#weaker[slot] = claims[at + 1] ?? NONE);
     const strongest = claims[0];
     if (strongest === undefined) this.#heads.delete(id);
     else if (strongest !== head) this.#heads.set(id, strongest);
@@ -373,13 +373,10 @@ export class ClaimTable {
     return { id, previous };
   }
 
-  /** Compares two claims so that the stronger one is sorted first. */
-  #order(a: number, b: number): number {
-    const byStamp = this.stampAt(b) - this.stampAt(a);
-    if (byStamp !== 0) return byStamp;
-    const first = this.ownerAt(a).nodeId;
-    const second = this.ownerAt(b).nodeId;
-    return first < second ? 1 : first > second ? -1 : 0;
+  /** Whether the claim in slot `a` is stronger than the one in slot `b`. */
+  #beats(a: number, b: number): boolean {
+    const byStamp = this.stampAt(a) - this.stampAt(b);
+    return byStamp === 0 ? this.ownerAt(a).nodeId > this.ownerAt(b).nodeId : byStamp > 0;
   }
 
   /** Writes a claim into a free slot and returns the slot. */
@@ -396,6 +393,7 @@ export class ClaimTable {
     this.#handleLow[slot] = handle;
     this.#handleHigh[slot] = Math.floor(handle / 4_294_967_296);
     this.#stamps[slot] = stamp;
+    this.#weaker[slot] = NONE;
     if (value !== "") this.#values[slot] = value;
     this.#count(generation, 1, slot);
     return slot;
@@ -429,10 +427,11 @@ export class ClaimTable {
     this.#handleLow = enlarged(this.#handleLow, new Uint32Array(slots));
     this.#handleHigh = enlarged(this.#handleHigh, new Uint16Array(slots));
     this.#stamps = enlarged(this.#stamps, new Float64Array(slots));
+    this.#weaker = enlarged(this.#weaker, new Int32Array(slots));
   }
 }
 
-function enlarged<Slots extends Uint16Array | Uint32Array | Float64Array>(old: Slots, larger: Slots): Slots {
+function enlarged<Slots extends { set(values: Slots): void }>(old: Slots, larger: Slots): Slots {
   larger.set(old);
   return larger;
 }
