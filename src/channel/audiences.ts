@@ -249,7 +249,16 @@ export class Audiences {
     }
     const joinedAt = earlier?.joinedAt ?? this.#clock.wallTime();
     const number = earlier?.number ?? ++this.#lastNumber;
-    const subscription = { connectionId, userId: details.userId, outbox, info, joinedAt, number };
+    const memberLength = earlier?.memberLength ?? 0;
+    const subscription = {
+      connectionId,
+      userId: details.userId,
+      outbox,
+      info,
+      joinedAt,
+      number,
+      memberLength,
+    };
     this.#subscriptions.add(audience, subscription);
     if (isChannel(audience)) {
       this.#weight += subscriptionWeight(info) - subscriptionWeight(earlier?.info ?? "");
@@ -276,6 +285,29 @@ export class Audiences {
   includes(audience: string, connectionId: string): boolean {
     const outbox = this.#directory.localConnection(connectionId)?.outbox;
     return outbox !== undefined && this.#subscriptions.get(audience, outbox) !== undefined;
+  }
+
+  /**
+   * Records that a client has loaded a member list of `length` characters. Ignored unless the channel has `presence`
+   * and the client is subscribed to it.
+   */
+  listed(channel: string, outbox: Outbox, length: number): void {
+    const subscription = this.#subscriptions.get(channelAudience(channel), outbox);
+    const count = this.#presence.countOf(channel);
+    if (subscription !== undefined && count > 0) subscription.memberLength = Math.ceil(length / count);
+  }
+
+  /**
+   * Estimates how many characters of member lists a client will load after a reconnect. Assumes that it loads the
+   * same lists again, at their current size.
+   */
+  reloadCostOf(outbox: Outbox): number {
+    let cost = 0;
+    for (const audience of this.audiencesOf(outbox)) {
+      const memberLength = this.#subscriptions.get(audience, outbox)?.memberLength ?? 0;
+      if (memberLength > 0) cost += memberLength * this.#presence.countOf(audience.slice(1));
+    }
+    return cost;
   }
 
   /** See `Subscriptions.listen`. */

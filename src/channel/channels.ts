@@ -315,17 +315,23 @@ export class Channels {
 
   /** Resolves with a channel's members as JSON text for a client. See `MemberLists.forClient`. */
   membersJson(
-    name: string,
+    connectionId: string,
     sink: ConnectionSink,
+    name: string,
     checkWanted: () => void,
     isRepeat = false,
   ): Promise<string> {
-    return this.#memberLists.forClient(name, sink, checkWanted, isRepeat);
+    const list = this.#memberLists.forClient(name, sink, checkWanted, isRepeat);
+    list.then(({ length }) => {
+      const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
+      if (outbox?.sink === sink) this.#audiences.listed(name, outbox, length);
+    }, () => {});
+    return list;
   }
 
-  /** See `MemberLists.reloadCostOf`. */
-  reloadCostOf(sink: ConnectionSink): number {
-    return this.#memberLists.reloadCostOf(sink);
+  /** See `Audiences.reloadCostOf`. */
+  reloadCostOf(outbox: Outbox): number {
+    return this.#audiences.reloadCostOf(outbox);
   }
 
   /**

@@ -52,8 +52,6 @@ export class MemberLists {
   readonly #listings = new NameMap<{ readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
   /** For each channel, the wait that clients share before their query: see `#listingInTurn()`. */
   readonly #turns = new NameMap<Promise<void>>();
-  /** For each client, the largest presence channel whose members it has asked for. */
-  readonly #largest = new WeakMap<ConnectionSink, string>();
   #waitingMembers = 0;
 
   constructor(
@@ -115,7 +113,6 @@ export class MemberLists {
     checkWanted();
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
-    if (presence !== undefined && presence.count() >= this.reloadCostOf(sink)) this.#largest.set(sink, name);
     const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;
     return await this.#encodings.call(() => {
       checkWanted();
@@ -124,15 +121,6 @@ export class MemberLists {
       const text = JSON.stringify(presence?.members() ?? listed);
       return { result: text, cost: text.length + events * EVENT_CHARACTERS };
     }, name);
-  }
-
-  /**
-   * Estimates how many members a client will load after a reconnect. Returns the current size of the largest
-   * presence channel whose members it has requested.
-   */
-  reloadCostOf(sink: ConnectionSink): number {
-    const name = this.#largest.get(sink);
-    return name === undefined ? 0 : this.#audiences.presenceOf(name)?.count() ?? 0;
   }
 
   /**

@@ -23,6 +23,8 @@ export interface Subscription {
   readonly joinedAt: number;
   /** A sequence number that increases with each new subscription on this node. */
   readonly number: number;
+  /** The characters per member in the latest list that the client has loaded, or 0: see `Audiences.listed`. */
+  memberLength: number;
 }
 
 /** Returns how many times a subscription with this `info` counts towards `nodeSubscriptionsMax`. */

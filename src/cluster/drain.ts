@@ -215,7 +215,7 @@ export class Drain {
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
       if (batch.push(connection) === this.#batchSize) break;
-      reloadCost += this.#parts.channels.reloadCostOf(outbox.sink);
+      reloadCost += this.#parts.channels.reloadCostOf(outbox);
       if (reloadCost < BATCH_RELOAD_COST_MAX) continue;
       sizeMin ??= batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
       if (batch.length >= sizeMin) break;
@@ -236,9 +236,8 @@ export class Drain {
     });
     const ms = Math.round(clock.now() - startedAt);
     this.#batches.push({ size: batch.length, arrived: arrived(), ms });
-    const next = nextBatchSize(this.#batchSize, ms);
-    // Increases the size only after a full batch. A partial batch says nothing about the capacity of the other nodes.
-    if (next < this.#batchSize || batch.length === this.#batchSize) this.#batchSize = next;
+    // A partial batch does not show how long a full batch would take.
+    if (batch.length === this.#batchSize) this.#batchSize = nextBatchSize(this.#batchSize, ms);
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: batch.length, ms });
   }
 

@@ -3,11 +3,11 @@ export const BATCH_SIZE_FIRST = 1_000;
 export const BATCH_SIZE_MIN = 100;
 export const BATCH_SIZE_MAX = 10_000;
 /**
- * A batch ends early once the lists that its clients will reload have this many members in total. One node needs
+ * A batch ends early once the lists that its clients will reload have this many characters in total. One node needs
  * about a second to encode them. In a larger batch, the last clients could reconnect after `leaveDelayMs`, which
  * causes `leave` and `join` events.
  */
-export const BATCH_RELOAD_COST_MAX = 300_000;
+export const BATCH_RELOAD_COST_MAX = 30_000_000;
 /**
  * The next batch is redirected once this fraction of the previous batch has reconnected. The node does not
  * wait for all clients, because some may never reconnect.

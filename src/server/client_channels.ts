@@ -352,7 +352,8 @@ export class ClientChannels {
       );
     };
     checkConnected();
-    return await this.#serving.channels.membersJson(channel, this.#sink, checkConnected, isRepeat);
+    const { channels } = this.#serving;
+    return await channels.membersJson(this.#connectionId, this.#sink, channel, checkConnected, isRepeat);
   }
 
   /**

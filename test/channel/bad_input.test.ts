@@ -1624,7 +1624,9 @@ describe("a client that reads more slowly than members join and leave", () => {
     const rooms = ["a", "b", "c"];
     await using it = await watching(rooms);
     for (const room of rooms) for (let visits = 0; visits < 1_000; visits++) await it.visit(room);
-    for (const room of rooms) await it.cluster.serving.channels.membersJson(room, it.alice, () => {});
+    for (const room of rooms) {
+      await it.cluster.serving.channels.membersJson("alice", it.alice, room, () => {});
+    }
     await it.clock.advance(1_500);
     expect(it.cluster.stats().queuedBytes).toBe(0);
     expect(it.frames().filter(({ kind }) => kind !== "presence"))
@@ -1637,7 +1639,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     it.alice.bytesPerMs = 0;
     for (const room of rooms) await it.visit(room);
     const { channels } = it.cluster.serving;
-    const lists = Promise.all(rooms.map((room) => channels.membersJson(room, it.alice, () => {})));
+    const lists = Promise.all(rooms.map((room) => channels.membersJson("alice", it.alice, room, () => {})));
     await Promise.all([lists, it.clock.advance(900)]);
     expect(it.cluster.stats().queuedBytes).toBeLessThan(1_500_000);
   });

@@ -712,10 +712,10 @@ describe("members", () => {
     const info = "x".repeat(1_000);
     await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room:large").add(id, { info }))));
     const answered: string[] = [];
-    const ask = (name: string, sink: FakeSink): Promise<unknown> =>
-      a.cluster.clientChannels.membersJson(name, sink, () => {}).then(() => answered.push(name));
-    const burst = sinks.map((sink) => ask("room:large", sink));
-    await sim.settle(Promise.all([...burst, ask("room:small", a.connect("alice"))]));
+    const ask = (id: string, sink: FakeSink, name: string): Promise<unknown> =>
+      a.cluster.clientChannels.membersJson(id, sink, name, () => {}).then(() => answered.push(name));
+    const burst = sinks.map((sink, index) => ask(`member-${index}`, sink, "room:large"));
+    await sim.settle(Promise.all([...burst, ask("alice", a.connect("alice"), "room:small")]));
     expect(answered.indexOf("room:small")).toBeLessThan(20);
   });
 
@@ -1646,7 +1646,7 @@ describe("members", () => {
     // Checks that `asker` gets all earlier events before its member list, and that `quitter` gets no events
     // after it unsubscribes.
     const [asker, quitter] = sinks.splice(-2) as [FakeSink, FakeSink];
-    await channels.membersJson("room:1", asker, () => {});
+    await channels.membersJson("asker", asker, "room:1", () => {});
     expect(asker.received.length).toBe(200);
     const beforeQuitting = quitter.received.length;
     channels.unsubscribe("quitter", quitter, "room:1");

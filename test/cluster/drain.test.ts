@@ -753,8 +753,20 @@ describe("a change of the secret", () => {
 });
 
 describe("a leaving node with members of presence channels", () => {
-  /** Connects 1,000 clients to node a, each in the channel `roomOf(id)`. Node b admits them one at a time. */
-  async function crowded(roomOf: (id: string) => string, loadsList: boolean, admitMs = 8, latencyMs = 0) {
+  interface Crowding {
+    /** Returns a client's channels. */
+    readonly roomsOf?: (id: string) => string[];
+    /** Whether a client loads the member list of a channel. */
+    readonly loads?: (room: string) => boolean;
+    readonly info?: string;
+    readonly admitMs?: number;
+    readonly latencyMs?: number;
+  }
+
+  /** Connects 1,000 clients to node a. Node b admits them one at a time. */
+  async function crowded(
+    { roomsOf = () => ["room"], loads = () => true, info = "", admitMs = 8, latencyMs = 0 }: Crowding = {},
+  ) {
     const sim = new SimCluster(64);
     let busyUntil = 0;
     const crowd = new Crowd(sim, () => {
@@ -765,18 +777,23 @@ describe("a leaving node with members of presence channels", () => {
     const [a, b] = [await crowd.node("a", options), await crowd.node("b", options)];
     await sim.whole();
     const ids = Array.from({ length: 1_000 }, (_, index) => `client-${index}`);
-    const lists = ids.map((id) => {
+    // The first clients load their lists while the rooms are still small.
+    for (const id of ids) {
       const sink = crowd.connect(a, id);
-      return loadsList && a.cluster.serving.channels.membersJson(roomOf(id), sink, () => {});
+      for (const room of roomsOf(id)) {
+        void a.cluster.channel(room).add(id, { info });
+        if (loads(room)) await sim.settle(a.cluster.serving.channels.membersJson(id, sink, room, () => {}));
+      }
+    }
+    await sim.clock.advance(100);
+    b.cluster.on("connectionopen", ({ connectionId: id }) => {
+      for (const room of roomsOf(id)) void b.cluster.channel(room).add(id);
     });
-    await sim.settle(Promise.all(lists));
-    await sim.settle(Promise.all(ids.map((id) => a.cluster.channel(roomOf(id)).add(id))));
-    b.cluster.on("connectionopen", ({ connectionId: id }) => void b.cluster.channel(roomOf(id)).add(id));
     return { sim, crowd, a, b };
   }
 
   test("clients that load a long member list move in smaller batches, so that no leave event fires", async () => {
-    const { sim, a, b } = await crowded(() => "room", true);
+    const { sim, a, b } = await crowded();
     let leaves = 0;
     b.cluster.channel("room").on("leave", () => leaves++);
     expect(await leave(sim, a)).toMatchObject({ moved: 1_000 });
@@ -786,31 +803,50 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
+  test.each<[string, Crowding]>([
+    ["several short lists", { roomsOf: (id) => [0, 1, 2, 3, 4, 5].map((n) => `room-${n}-${id.at(-1)}`) }],
+    ["a short list with a long info", { roomsOf: (id) => [`room-${id.at(-1)}`], info: "x".repeat(900) }],
+  ])("clients that load %s move in smaller batches", async (_, crowding) => {
+    const { sim, a } = await crowded(crowding);
+    expect((await leave(sim, a)).batches[0]?.size).toBeLessThan(700);
+    await sim.stop();
+  });
+
+  test("slow batches that end early do not lower the batch size", async () => {
+    const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 1_600 });
+    for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
+    expect((await leave(sim, a)).batches.map(({ size }) => size)).toContain(1_000);
+    await sim.stop();
+  });
+
   test("batches of clients that load a long member list stay large enough to meet the deadline", async () => {
-    const { sim, a } = await crowded(() => "room", true, 0, 1_400);
+    const { sim, a } = await crowded({ admitMs: 0, latencyMs: 1_400 });
     expect(await leave(sim, a, 5_000)).toMatchObject({ moved: 1_000, timedOut: 0 });
     await sim.stop();
   });
 
   test("clients that load a long member list move in batches of the usual size if the deadline is near", async () => {
-    const { sim, a } = await crowded(() => "room", true);
+    const { sim, a } = await crowded();
     expect((await leave(sim, a, 2_000)).batches).toMatchObject([{ size: 1_000 }]);
     await sim.stop();
   });
 
   test("the batch size does not grow after a batch that ended early", async () => {
-    const { sim, crowd, a } = await crowded(() => "room", true, 0.1);
+    const { sim, crowd, a } = await crowded({ admitMs: 0.1 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     const sizes = (await leave(sim, a)).batches.map(({ size }) => size);
-    expect(sizes).toEqual([300, 300, 300, 1_000, 1_100]);
+    expect(sizes.find((size) => size > 500)).toBe(1_000);
     await sim.stop();
   });
 
-  test.each([
-    ["no member list", () => "room", false],
-    ["a short member list", (id: string) => `room-${id.at(-1)}`, true],
-  ])("clients that load %s move in batches of the usual size", async (_, roomOf, loadsList) => {
-    const { sim, a } = await crowded(roomOf, loadsList);
+  test.each<[string, Crowding]>([
+    ["no member list", { loads: () => false }],
+    ["only the list of their small room", {
+      roomsOf: (id) => ["room", `room-${id.at(-1)}`],
+      loads: (room) => room !== "room",
+    }],
+  ])("clients that load %s move in batches of the usual size", async (_, crowding) => {
+    const { sim, a } = await crowded(crowding);
     expect((await leave(sim, a)).batches).toMatchObject([{ size: 1_000 }]);
     await sim.stop();
   });
