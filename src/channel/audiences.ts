@@ -23,6 +23,9 @@ import { Presence } from "./presence.ts";
 import { Partitions } from "./partitions.ts";
 import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
+/** On Node, a subscription takes about as long as encoding this many characters of a member list. */
+const SUBSCRIPTION_COST = 6_000;
+
 export const channelAudience = (name: string): string => `c${name}`;
 export const userAudience = (userId: string): string => `u${userId}`;
 export const isChannel = (audience: string): boolean => audience.startsWith("c");
@@ -298,14 +301,17 @@ export class Audiences {
   }
 
   /**
-   * Estimates how many characters of member lists a client will load after a reconnect. Assumes that it loads the
-   * same lists again, at their current size.
+   * Estimates the work that a client's reconnect causes on its new node, in characters of member lists. Assumes that
+   * the client restores its subscriptions and loads the same lists again. Returns 0 if the client is in no channel
+   * with `presence`, because then a slow reconnect causes no `leave` event.
    */
   reloadCostOf(outbox: Outbox): number {
-    let cost = 0;
-    for (const audience of this.audiencesOf(outbox)) {
+    const channels = [...this.audiencesOf(outbox)].filter(isChannel);
+    if (!channels.some((audience) => this.#hasPresence(audience))) return 0;
+    let cost = channels.length * SUBSCRIPTION_COST;
+    for (const audience of channels) {
       const memberLength = this.#subscriptions.get(audience, outbox)?.memberLength ?? 0;
-      if (memberLength > 0) cost += memberLength * this.#presence.countOf(audience.slice(1));
+      cost += memberLength * this.#presence.countOf(audience.slice(1));
     }
     return cost;
   }

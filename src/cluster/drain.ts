@@ -16,6 +16,7 @@ import {
   BATCH_SIZE_FIRST,
   batchSizeToFinish,
   nextBatchSize,
+  OVERLOADED_SHARE,
 } from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
@@ -236,8 +237,11 @@ export class Drain {
     });
     const ms = Math.round(clock.now() - startedAt);
     this.#batches.push({ size: batch.length, arrived: arrived(), ms });
-    // A partial batch does not show how long a full batch would take.
-    if (batch.length === this.#batchSize) this.#batchSize = nextBatchSize(this.#batchSize, ms);
+    // A partial batch does not show how long a full batch would take, unless it has overloaded the other nodes.
+    const isOverloaded = arrived() < sent * OVERLOADED_SHARE;
+    if (batch.length === this.#batchSize || isOverloaded) {
+      this.#batchSize = nextBatchSize(this.#batchSize, ms);
+    }
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: batch.length, ms });
   }
 

@@ -3,8 +3,8 @@ export const BATCH_SIZE_FIRST = 1_000;
 export const BATCH_SIZE_MIN = 100;
 export const BATCH_SIZE_MAX = 10_000;
 /**
- * A batch ends early once the lists that its clients will reload have this many characters in total. One node needs
- * about a second to encode them. In a larger batch, the last clients could reconnect after `leaveDelayMs`, which
+ * A batch ends early once its clients have this total `reloadCostOf()`, which keeps one node busy for about a
+ * second. In a larger batch, the last clients could reconnect after `leaveDelayMs`, which
  * causes `leave` and `join` events.
  */
 export const BATCH_RELOAD_COST_MAX = 30_000_000;
@@ -13,6 +13,8 @@ export const BATCH_RELOAD_COST_MAX = 30_000_000;
  * wait for all clients, because some may never reconnect.
  */
 export const ARRIVED_SHARE = 0.9;
+/** If less than this fraction of a batch has reconnected after `BATCH_MS_MAX`, the other nodes count as overloaded. */
+export const OVERLOADED_SHARE = 0.8;
 /** The maximum time to wait for a batch of clients to reconnect to other nodes, in milliseconds. */
 export const BATCH_MS_MAX = 2_000;
 /** If a batch of clients reconnected to other nodes within this time, the next batch is larger. */

@@ -812,6 +812,21 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
+  test("members of many channels move in smaller batches, even if they load no list", async () => {
+    const roomsOf = (id: string) => [`room-${id}`, ..."abcdefghi"];
+    const { sim, a } = await crowded({ roomsOf, loads: () => false });
+    expect((await leave(sim, a)).batches).toMatchObject([{ size: 500 }, { size: 500 }]);
+    await sim.stop();
+  });
+
+  test("the batch size shrinks after a batch that ended early and overloaded the other node", async () => {
+    const { sim, crowd, a } = await crowded({ admitMs: 15 });
+    for (let index = 0; index < 1_000; index++) crowd.connect(a, `device-${index}`);
+    const sizes = (await leave(sim, a, 60_000)).batches.map(({ size }) => size);
+    expect(Math.max(...sizes)).toBeLessThan(500);
+    await sim.stop();
+  });
+
   test("slow batches that end early do not lower the batch size", async () => {
     const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 1_600 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
@@ -841,6 +856,7 @@ describe("a leaving node with members of presence channels", () => {
 
   test.each<[string, Crowding]>([
     ["no member list", { loads: () => false }],
+    ["nothing, in many channels without presence,", { roomsOf: () => [..."abcdefghij"], loads: () => false }],
     ["only the list of their small room", {
       roomsOf: (id) => ["room", `room-${id.at(-1)}`],
       loads: (room) => room !== "room",
