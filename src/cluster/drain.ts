@@ -16,7 +16,7 @@ import {
   BATCH_SIZE_FIRST,
   batchSizeToFinish,
   nextBatchSize,
-  OVERLOADED_SHARE,
+  QUIET_MS,
 } from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
@@ -35,6 +35,12 @@ const CHECK_MS = 20;
  * The drain stops waiting for redirected clients if none has reconnected to another node for this many ms.
  */
 const PATIENCE_MS = 5_000;
+
+interface Batch {
+  readonly clients: readonly LocalConnection[];
+  /** Whether the batch has ended early: see `BATCH_RELOAD_COST_MAX`. */
+  readonly isCostly: boolean;
+}
 
 /** The node components that a drain uses. */
 export interface DrainParts {
@@ -168,7 +174,7 @@ export class Drain {
     this.#isGivingNotice = false;
     while (!this.#isOver) {
       const batch = this.#nextBatch();
-      if (batch.length > 0) {
+      if (batch.clients.length > 0) {
         await this.#move(batch);
       } else if (this.#left() > 0) {
         this.#countAnonymous();
@@ -205,44 +211,48 @@ export class Drain {
    * request, but only until `LAST_CALL_MS` before the deadline, because a busy client may always have a
    * request open. The node uses the remaining time to send the outstanding replies.
    */
-  #nextBatch(): LocalConnection[] {
+  #nextBatch(): Batch {
     const untilLastCallMs = this.#deadline - LAST_CALL_MS - this.#parts.clock.now();
     const isLastCall = untilLastCallMs <= 0;
-    const batch: LocalConnection[] = [];
+    const clients: LocalConnection[] = [];
     let reloadCost = 0;
     let sizeMin: number | undefined;
     for (const connection of this.#parts.directory.localConnections()) {
       const { outbox } = connection;
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
-      if (batch.push(connection) === this.#batchSize) break;
+      if (clients.push(connection) === this.#batchSize) break;
       reloadCost += this.#parts.channels.reloadCostOf(outbox);
       if (reloadCost < BATCH_RELOAD_COST_MAX) continue;
       sizeMin ??= batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
-      if (batch.length >= sizeMin) break;
+      if (clients.length >= sizeMin) return { clients, isCostly: true };
     }
-    return batch;
+    return { clients, isCostly: false };
   }
 
-  async #move(batch: readonly LocalConnection[]): Promise<void> {
+  async #move({ clients, isCostly }: Batch): Promise<void> {
     const { clock } = this.#parts;
     const [startedAt, movedBefore] = [clock.now(), this.#moved];
+    const share = clients.length / this.#left();
     this.#updateTargets();
-    const sent = batch.filter((connection) => this.#send(connection)).length;
+    const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
-    await this.#until(startedAt + BATCH_MS_MAX, () => {
+    const quietMs = this.#quietTimer();
+    /** Whether the batch may take longer, so that no queue of late clients builds up at the other nodes. */
+    const awaitsQueue = (): boolean =>
+      isCostly && quietMs() < QUIET_MS && this.#missingCount > sent - wanted &&
+      clock.now() - startedAt < (this.#deadline - LAST_CALL_MS - startedAt) * share;
+    await this.#until(Infinity, () => {
       this.#countAnonymous();
-      return arrived() >= wanted;
+      return !awaitsQueue() && (arrived() >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);
     });
     const ms = Math.round(clock.now() - startedAt);
-    this.#batches.push({ size: batch.length, arrived: arrived(), ms });
-    // A partial batch does not show how long a full batch would take, unless it has overloaded the other nodes.
-    const isOverloaded = arrived() < sent * OVERLOADED_SHARE;
-    if (batch.length === this.#batchSize || isOverloaded) {
-      this.#batchSize = nextBatchSize(this.#batchSize, ms);
-    }
-    this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: batch.length, ms });
+    const size = clients.length;
+    this.#batches.push({ size, arrived: arrived(), ms });
+    // A partial batch does not show how long a full batch would take.
+    if (size === this.#batchSize) this.#batchSize = nextBatchSize(size, ms);
+    this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: size, ms });
   }
 
   /**
@@ -319,6 +329,16 @@ export class Drain {
     }
   }
 
+  /** Returns a function that tells for how long no client has arrived. It notices arrivals only when it is called. */
+  #quietTimer(): () => number {
+    const { clock } = this.#parts;
+    let [moved, since] = [this.#moved, clock.now()];
+    return () => {
+      if (this.#moved !== moved) [moved, since] = [this.#moved, clock.now()];
+      return clock.now() - since;
+    };
+  }
+
   get #missingCount(): number {
     return this.#missing.size + this.#anonymous;
   }
@@ -329,12 +349,10 @@ export class Drain {
    * and all client messages have been handled.
    */
   async #awaitOthers(): Promise<void> {
-    const { clock } = this.#parts;
-    let [moved, since] = [this.#moved, clock.now()];
+    const quietMs = this.#quietTimer();
     await this.#until(Infinity, () => {
       this.#countAnonymous();
-      if (this.#moved !== moved) [moved, since] = [this.#moved, clock.now()];
-      const isPatient = this.#missingCount > 0 && clock.now() - since < PATIENCE_MS;
+      const isPatient = quietMs() < PATIENCE_MS && this.#missingCount > 0;
       return !isPatient && !(this.#isShutdown && this.#isBusy());
     });
   }

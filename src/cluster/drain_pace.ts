@@ -13,8 +13,11 @@ export const BATCH_RELOAD_COST_MAX = 30_000_000;
  * wait for all clients, because some may never reconnect.
  */
 export const ARRIVED_SHARE = 0.9;
-/** If less than this fraction of a batch has reconnected after `BATCH_MS_MAX`, the other nodes count as overloaded. */
-export const OVERLOADED_SHARE = 0.8;
+/**
+ * After a batch that has ended early, the node also waits for all late clients, even beyond `BATCH_MS_MAX`. It stops
+ * waiting if none has arrived for this many ms, or if the batch has used up its share of the remaining time.
+ */
+export const QUIET_MS = 200;
 /** The maximum time to wait for a batch of clients to reconnect to other nodes, in milliseconds. */
 export const BATCH_MS_MAX = 2_000;
 /** If a batch of clients reconnected to other nodes within this time, the next batch is larger. */

@@ -819,16 +819,21 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test("the batch size shrinks after a batch that ended early and overloaded the other node", async () => {
-    const { sim, crowd, a } = await crowded({ admitMs: 15 });
-    for (let index = 0; index < 1_000; index++) crowd.connect(a, `device-${index}`);
-    const sizes = (await leave(sim, a, 60_000)).batches.map(({ size }) => size);
-    expect(Math.max(...sizes)).toBeLessThan(500);
-    await sim.stop();
-  });
+  test.each([8, 15])(
+    "a drain waits for late clients, so that no queue builds up (%i ms each)",
+    async (admitMs) => {
+      const { sim, a } = await crowded({ admitMs });
+      const missingShares: number[] = [];
+      a.cluster.on("drain", ({ left, moved, batch }) => missingShares.push((1_000 - left - moved) / batch));
+      await leave(sim, a, 60_000);
+      // The last batch does not end early, so it waits only for its own share of arrivals.
+      expect(Math.max(...missingShares.slice(0, -1))).toBeLessThanOrEqual(0.1);
+      await sim.stop();
+    },
+  );
 
   test("slow batches that end early do not lower the batch size", async () => {
-    const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 1_600 });
+    const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 2_200 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     expect((await leave(sim, a)).batches.map(({ size }) => size)).toContain(1_000);
     await sim.stop();
