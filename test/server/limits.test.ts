@@ -14,13 +14,14 @@ import {
 import { utf8 } from "../../src/lib/bytes.ts";
 import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/lib/close_codes.ts";
+import { silentLogger } from "../../src/lib/logger.ts";
 import type { Listener, RemoteAddress } from "../../src/server/contract.ts";
 import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
-import { CLOSE_TIMEOUT_MS, type ServerSocket } from "../../src/server/sockets/server_socket.ts";
+import { CLOSE_TIMEOUT_MS, ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -250,6 +251,36 @@ describe("limits", () => {
     expect([passing(50), passing(500), passing(500)]).toEqual([10, 5, 2.5]);
     const recovery = Array.from({ length: 8 }, () => passing(50));
     expect(recovery.at(-1)).toBe(10);
+  });
+
+  test("a client that was paused during an overload is read again soon after the overload has ended", async () => {
+    const clock = new SimClock();
+    const pace = new Pace(clock, resolveLimits({ messagesPerSecond: 100 }));
+    // Simulates an overload, which lowers the rate to 1% of the limit.
+    Object.defineProperty(pace, "messagesPerMs", { value: 0.001, configurable: true });
+    let isPaused = false;
+    const [yes, nothing] = [() => true, () => {}];
+    const raw = {
+      bufferedBytes: 0,
+      send: yes,
+      ping: yes,
+      close: nothing,
+      terminate: nothing,
+      pause: () => isPaused = true,
+      resume: () => void (isPaused = false),
+    };
+    const upgrade = {
+      open: () => ({ message: nothing, close: nothing }),
+      messageBytesMax: 1_000,
+      visit: undefined,
+    };
+    const socket = new ServerSocket(raw, upgrade, { clock, logger: silentLogger }, pace, nothing);
+    for (let count = 0; count < 30; count++) socket.arrived(1, 100);
+    await clock.advance(2_000);
+    expect(isPaused).toBe(true);
+    Reflect.deleteProperty(pace, "messagesPerMs");
+    await clock.advance(1_000);
+    expect(isPaused).toBe(false);
   });
 
   test("a client has to wait if its messages block the event loop, and other clients do not", () => {

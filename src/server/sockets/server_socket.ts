@@ -41,6 +41,8 @@ const BUFFERED_PONGS_MAX = 8_192;
  * on Deno, each write waits for the previous one, so a few short messages queue and drain even for a dead client.
  */
 const DOWNLOAD_BYTES_MIN = 16_384;
+/** A longer pause is computed again after this many ms, because an overload may have lowered the rate only briefly. */
+const REST_MS_MAX = 500;
 /** How many times each socket is checked within `heartbeatTimeoutMs`. */
 export const HEARTBEAT_CHECKS = 10;
 const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
@@ -267,8 +269,9 @@ export class ServerSocket implements Socket {
     const restMs = this.#allowance.use(messages, bytes);
     if (restMs === 0) return;
     this.#rest?.cancel();
-    this.#rest = this.#settings.clock.timer(restMs, () => {
+    this.#rest = this.#settings.clock.timer(Math.min(restMs, REST_MS_MAX), () => {
       this.#rest = undefined;
+      if (restMs > REST_MS_MAX) this.arrived(0, 0);
       this.#pauseOrResume();
     });
     this.#pauseOrResume();
