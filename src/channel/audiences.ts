@@ -156,6 +156,11 @@ export class Audiences {
     return this.#weight + excess >= nodeSubscriptionsMax;
   }
 
+  /** See `Presence.disconnectedWeight`. */
+  get disconnectedWeight(): number {
+    return this.#presence.disconnectedWeight;
+  }
+
   get weight(): number {
     return this.#weight;
   }

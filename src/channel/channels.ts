@@ -329,6 +329,11 @@ export class Channels {
     return list;
   }
 
+  /** See `Presence.disconnectedWeight`. */
+  get disconnectedWeight(): number {
+    return this.#audiences.disconnectedWeight;
+  }
+
   /** See `Audiences.reloadCostOf`. */
   reloadCostOf(outbox: Outbox): number {
     return this.#audiences.reloadCostOf(outbox);

@@ -17,6 +17,7 @@ import {
   batchSizeToFinish,
   nextBatchSize,
   QUIET_MS,
+  quietTimer,
 } from "./drain_pace.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";
@@ -54,7 +55,7 @@ export interface DrainParts {
   readonly clock: Clock;
   readonly links: Pick<Links, "nodeId" | "sessions">;
   readonly directory: Pick<Directory, "localConnections" | "lookup" | "countOf" | "onRouteChange">;
-  readonly channels: Pick<Channels, "reloadCostOf">;
+  readonly channels: Pick<Channels, "reloadCostOf" | "disconnectedWeight">;
   readonly streams: Pick<ClusterStreams, "isBusy" | "inFlight" | "stop">;
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
@@ -231,17 +232,18 @@ export class Drain {
   }
 
   async #move({ clients, isCostly }: Batch): Promise<void> {
-    const { clock } = this.#parts;
+    const { channels, clock } = this.#parts;
     const [startedAt, movedBefore] = [clock.now(), this.#moved];
     const share = clients.length / this.#left();
     this.#updateTargets();
     const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
-    const quietMs = this.#quietTimer();
-    /** Whether the batch may take longer, so that no queue of late clients builds up at the other nodes. */
+    const quietMs = quietTimer(clock, () => this.#moved - channels.disconnectedWeight);
+    // Counts subscriptions too, because Bun and Deno accept clients faster than they can subscribe them.
+    const hasQueue = (): boolean => Math.max(this.#missingCount, channels.disconnectedWeight) > sent - wanted;
     const awaitsQueue = (): boolean =>
-      isCostly && quietMs() < QUIET_MS && this.#missingCount > sent - wanted &&
+      isCostly && quietMs() < QUIET_MS && hasQueue() &&
       clock.now() - startedAt < (this.#deadline - LAST_CALL_MS - startedAt) * share;
     await this.#until(Infinity, () => {
       this.#countAnonymous();
@@ -329,16 +331,6 @@ export class Drain {
     }
   }
 
-  /** Returns a function that tells for how long no client has arrived. It notices arrivals only when it is called. */
-  #quietTimer(): () => number {
-    const { clock } = this.#parts;
-    let [moved, since] = [this.#moved, clock.now()];
-    return () => {
-      if (this.#moved !== moved) [moved, since] = [this.#moved, clock.now()];
-      return clock.now() - since;
-    };
-  }
-
   get #missingCount(): number {
     return this.#missing.size + this.#anonymous;
   }
@@ -349,7 +341,7 @@ export class Drain {
    * and all client messages have been handled.
    */
   async #awaitOthers(): Promise<void> {
-    const quietMs = this.#quietTimer();
+    const quietMs = quietTimer(this.#parts.clock, () => this.#moved);
     await this.#until(Infinity, () => {
       this.#countAnonymous();
       const isPatient = quietMs() < PATIENCE_MS && this.#missingCount > 0;

@@ -1,3 +1,5 @@
+import type { Clock } from "../lib/clock.ts";
+
 /** The number of clients in the first batch. */
 export const BATCH_SIZE_FIRST = 1_000;
 export const BATCH_SIZE_MIN = 100;
@@ -14,8 +16,9 @@ export const BATCH_RELOAD_COST_MAX = 30_000_000;
  */
 export const ARRIVED_SHARE = 0.9;
 /**
- * After a batch that has ended early, the node also waits for all late clients, even beyond `BATCH_MS_MAX`. It stops
- * waiting if none has arrived for this many ms, or if the batch has used up its share of the remaining time.
+ * After a batch that has ended early, the node also waits until late clients have reconnected and subscribed, even
+ * beyond `BATCH_MS_MAX`. Otherwise, a queue would build up at the other nodes. The node stops waiting if nothing has
+ * changed for this many ms, or if the batch has used up its share of the remaining time.
  */
 export const QUIET_MS = 200;
 /** The maximum time to wait for a batch of clients to reconnect to other nodes, in milliseconds. */
@@ -44,4 +47,13 @@ export function nextBatchSize(size: number, arrivedAfterMs: number): number {
  */
 export function batchSizeToFinish(clients: number, batchMs: number, leftMs: number): number {
   return leftMs <= 0 ? Infinity : Math.max(clients * batchMs / leftMs, BATCH_SIZE_MIN);
+}
+
+/** Returns a function that tells for how many ms `progress()` has not changed. It must be called regularly. */
+export function quietTimer(clock: Clock, progress: () => number): () => number {
+  let [last, since] = [progress(), clock.now()];
+  return () => {
+    if (progress() !== last) [last, since] = [progress(), clock.now()];
+    return clock.now() - since;
+  };
 }

@@ -761,11 +761,14 @@ describe("a leaving node with members of presence channels", () => {
     readonly info?: string;
     readonly admitMs?: number;
     readonly latencyMs?: number;
+    /** How long node b needs to subscribe one client, after the client has connected. */
+    readonly subscribeMs?: number;
   }
 
   /** Connects 1,000 clients to node a. Node b admits them one at a time. */
   async function crowded(
-    { roomsOf = () => ["room"], loads = () => true, info = "", admitMs = 8, latencyMs = 0 }: Crowding = {},
+    { roomsOf = () => ["room"], loads = () => true, info = "", admitMs = 8, latencyMs = 0, subscribeMs = 0 }:
+      Crowding = {},
   ) {
     const sim = new SimCluster(64);
     let busyUntil = 0;
@@ -786,14 +789,21 @@ describe("a leaving node with members of presence channels", () => {
       }
     }
     await sim.clock.advance(100);
+    let subscribedAt = 0;
     b.cluster.on("connectionopen", ({ connectionId: id }) => {
-      for (const room of roomsOf(id)) void b.cluster.channel(room).add(id);
+      subscribedAt = Math.max(subscribedAt, sim.clock.now()) + subscribeMs;
+      sim.clock.timer(subscribedAt - sim.clock.now(), () => {
+        for (const room of roomsOf(id)) void b.cluster.channel(room).add(id);
+      });
     });
     return { sim, crowd, a, b };
   }
 
-  test("clients that load a long member list move in smaller batches, so that no leave event fires", async () => {
-    const { sim, a, b } = await crowded();
+  test.each<[string, Crowding]>([
+    ["connect", {}],
+    ["subscribe", { admitMs: 0, subscribeMs: 8 }],
+  ])("clients that load a long member list and are slow to %s cause no leave event", async (_, crowding) => {
+    const { sim, a, b } = await crowded(crowding);
     let leaves = 0;
     b.cluster.channel("room").on("leave", () => leaves++);
     expect(await leave(sim, a)).toMatchObject({ moved: 1_000 });
