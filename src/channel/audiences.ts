@@ -23,7 +23,7 @@ import { Presence } from "./presence.ts";
 import { Partitions } from "./partitions.ts";
 import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
-/** On Node, a subscription takes about as long as encoding this many characters of a member list. */
+/** On Node.js, a subscription takes about as long as encoding this many characters of a member list. */
 const SUBSCRIPTION_COST = 6_000;
 
 export const channelAudience = (name: string): string => `c${name}`;

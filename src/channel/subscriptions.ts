@@ -23,7 +23,7 @@ export interface Subscription {
   readonly joinedAt: number;
   /** A sequence number that increases with each new subscription on this node. */
   readonly number: number;
-  /** The characters per member in the latest list that the client has loaded, or 0: see `Audiences.listed`. */
+  /** The average JSON length of a member in the last list that the client loaded, or 0 if it loaded none. */
   memberLength: number;
 }
 

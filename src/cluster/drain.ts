@@ -39,7 +39,7 @@ const PATIENCE_MS = 5_000;
 
 interface Batch {
   readonly clients: readonly LocalConnection[];
-  /** Whether the batch has ended early: see `BATCH_RELOAD_COST_MAX`. */
+  /** Whether the batch was cut short because its clients reached `BATCH_RELOAD_COST_MAX`. */
   readonly isCostly: boolean;
 }
 
@@ -240,7 +240,7 @@ export class Drain {
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
     const quietMs = quietTimer(clock, () => this.#moved - channels.disconnectedWeight);
-    // Counts subscriptions too, because Bun and Deno accept clients faster than they can subscribe them.
+    // Also counts missing subscriptions, because Bun and Deno accept connections faster than they handle subscriptions.
     const hasQueue = (): boolean => Math.max(this.#missingCount, channels.disconnectedWeight) > sent - wanted;
     const awaitsQueue = (): boolean =>
       isCostly && quietMs() < QUIET_MS && hasQueue() &&
@@ -252,8 +252,10 @@ export class Drain {
     const ms = Math.round(clock.now() - startedAt);
     const size = clients.length;
     this.#batches.push({ size, arrived: arrived(), ms });
-    // A partial batch does not show how long a full batch would take.
-    if (size === this.#batchSize) this.#batchSize = nextBatchSize(size, ms);
+    const next = nextBatchSize(this.#batchSize, ms);
+    // Only a full batch shows that the other nodes can take more. A costly batch never lowers the size, because later
+    // ones may have to grow to meet the deadline.
+    if (size === this.#batchSize || (next < this.#batchSize && !isCostly)) this.#batchSize = next;
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: size, ms });
   }
 

@@ -101,7 +101,7 @@ export class ClaimTable {
   #stamps = new Float64Array(SLOTS_AT_FIRST);
   /**
    * The slot of the next weaker claim on the same id, or NONE. Every node may claim a popular channel, and each change
-   * walks the whole chain. With a Map, the snapshots of 30 such nodes would block a node for seconds.
+   * walks the whole chain. A Map would be too slow: with 30 nodes, loading their snapshots would block for seconds.
    */
   #weaker = new Int32Array(SLOTS_AT_FIRST);
   /** The claims' values. Sparse, because a value is optional. */

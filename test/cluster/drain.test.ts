@@ -4,6 +4,7 @@ import type { DrainOptions, DrainReport } from "../../src/cluster/contract.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import { createCluster } from "../../src/create.ts";
 import { encodeMessage, encodeReply } from "../../src/client_protocol.ts";
+import { sleep } from "../../src/lib/clock.ts";
 import { every } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
@@ -186,6 +187,18 @@ describe("a leaving node", () => {
     expect(sizes).toEqual([...sizes].sort((one, other) => other - one));
     expect(sizes.at(-1)).toBeLessThanOrEqual(250);
     expect(moved).toBe(2_500);
+    await sim.stop();
+  });
+
+  test("a slow batch lowers the batch size even if it was not full", async () => {
+    const { sim, crowd, nodes: [a] } = await three(64, () => 1_600);
+    const reply = sleep(sim.clock, 1_500).then(() => encodeReply(1, ""));
+    // The first batch skips the 1,000 clients that wait for a reply.
+    for (let index = 0; index < 1_900; index++) {
+      const sink = crowd.connect(a, `client-${index}`);
+      if (index >= 900) void a.cluster.reply(`client-${index}`, sink, reply);
+    }
+    expect((await leave(sim, a)).batches.slice(0, 2)).toMatchObject([{ size: 900 }, { size: 500 }]);
     await sim.stop();
   });
 
@@ -815,7 +828,10 @@ describe("a leaving node with members of presence channels", () => {
 
   test.each<[string, Crowding]>([
     ["several short lists", { roomsOf: (id) => [0, 1, 2, 3, 4, 5].map((n) => `room-${n}-${id.at(-1)}`) }],
-    ["a short list with a long info", { roomsOf: (id) => [`room-${id.at(-1)}`], info: "x".repeat(900) }],
+    ["a short list whose members have a large `info`", {
+      roomsOf: (id) => [`room-${id.at(-1)}`],
+      info: "x".repeat(900),
+    }],
   ])("clients that load %s move in smaller batches", async (_, crowding) => {
     const { sim, a } = await crowded(crowding);
     expect((await leave(sim, a)).batches[0]?.size).toBeLessThan(700);
@@ -830,19 +846,19 @@ describe("a leaving node with members of presence channels", () => {
   });
 
   test.each([8, 15])(
-    "a drain waits for late clients, so that no queue builds up (%i ms each)",
+    "a drain waits for late clients, so that no queue builds up (%i ms to admit a client)",
     async (admitMs) => {
       const { sim, a } = await crowded({ admitMs });
       const missingShares: number[] = [];
       a.cluster.on("drain", ({ left, moved, batch }) => missingShares.push((1_000 - left - moved) / batch));
       await leave(sim, a, 60_000);
-      // The last batch does not end early, so it waits only for its own share of arrivals.
+      // The last batch is not cut short, so the node does not wait for its late clients.
       expect(Math.max(...missingShares.slice(0, -1))).toBeLessThanOrEqual(0.1);
       await sim.stop();
     },
   );
 
-  test("slow batches that end early do not lower the batch size", async () => {
+  test("slow batches that were cut short do not lower the batch size", async () => {
     const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 2_200 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     expect((await leave(sim, a)).batches.map(({ size }) => size)).toContain(1_000);
@@ -861,7 +877,7 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test("the batch size does not grow after a batch that ended early", async () => {
+  test("the batch size does not grow after a batch that was cut short", async () => {
     const { sim, crowd, a } = await crowded({ admitMs: 0.1 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     const sizes = (await leave(sim, a)).batches.map(({ size }) => size);
@@ -870,13 +886,13 @@ describe("a leaving node with members of presence channels", () => {
   });
 
   test.each<[string, Crowding]>([
-    ["no member list", { loads: () => false }],
-    ["nothing, in many channels without presence,", { roomsOf: () => [..."abcdefghij"], loads: () => false }],
-    ["only the list of their small room", {
+    ["load no member list", { loads: () => false }],
+    ["are in many channels without presence", { roomsOf: () => [..."abcdefghij"], loads: () => false }],
+    ["load only the list of their small room", {
       roomsOf: (id) => ["room", `room-${id.at(-1)}`],
       loads: (room) => room !== "room",
     }],
-  ])("clients that load %s move in batches of the usual size", async (_, crowding) => {
+  ])("clients that %s move in batches of the usual size", async (_, crowding) => {
     const { sim, a } = await crowded(crowding);
     expect((await leave(sim, a)).batches).toMatchObject([{ size: 1_000 }]);
     await sim.stop();

@@ -253,7 +253,7 @@ describe("limits", () => {
     expect(recovery.at(-1)).toBe(10);
   });
 
-  test("a client that was paused during an overload is read again soon after the overload has ended", async () => {
+  test("the server resumes reading from a paused client soon after an overload ends", async () => {
     const clock = new SimClock();
     const pace = new Pace(clock, resolveLimits({ messagesPerSecond: 100 }));
     // Simulates an overload, which lowers the rate to 1% of the limit.
