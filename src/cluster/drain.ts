@@ -240,7 +240,7 @@ export class Drain {
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
     const quietMs = quietTimer(clock, () => this.#moved - channels.disconnectedWeight);
-    // Also counts missing subscriptions, because Bun and Deno accept connections faster than they handle subscriptions.
+    // Also waits for clients to resubscribe, because Bun and Deno accept connections faster than subscriptions.
     const hasQueue = (): boolean => Math.max(this.#missingCount, channels.disconnectedWeight) > sent - wanted;
     const awaitsQueue = (): boolean =>
       isCostly && quietMs() < QUIET_MS && hasQueue() &&

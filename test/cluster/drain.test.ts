@@ -767,7 +767,7 @@ describe("a change of the secret", () => {
 
 describe("a leaving node with members of presence channels", () => {
   interface Crowding {
-    /** Returns a client's channels. */
+    /** Returns the channels that the client with this id subscribes to. */
     readonly roomsOf?: (id: string) => string[];
     /** Whether a client loads the member list of a channel. */
     readonly loads?: (room: string) => boolean;
