@@ -323,8 +323,8 @@ export class Channels {
   ): Promise<string> {
     const list = this.#memberLists.forClient(name, sink, checkWanted, isRepeat);
     list.then(({ length }) => {
-      const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-      if (outbox?.sink === sink) this.#audiences.listed(name, outbox, length);
+      const connection = this.#connectionOf(connectionId, sink);
+      if (connection !== undefined) this.#audiences.listed(name, connection.outbox, length);
     }, () => {});
     return list;
   }
@@ -405,8 +405,8 @@ export class Channels {
     options: SubscribeOptions,
   ): Promise<void> {
     checkChannelName(name);
-    const connection = this.#context.directory.localConnection(connectionId);
-    if (connection?.outbox.sink !== sink) {
+    const connection = this.#connectionOf(connectionId, sink);
+    if (connection === undefined) {
       throw new FlotillaError("closed", `cannot subscribe connection ${shown(connectionId)}: it has closed`);
     }
     this.#subscribe(connection, name, options.info, options.presence === true);
@@ -482,14 +482,20 @@ export class Channels {
    * `leaveDelayMs`, as it does after a lost connection.
    */
   unsubscribe(connectionId: string, sink: ConnectionSink, name: string, isFinal = true): boolean {
-    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    return outbox?.sink === sink && this.#leave(channelAudience(name), outbox, isFinal);
+    const connection = this.#connectionOf(connectionId, sink);
+    return connection !== undefined && this.#leave(channelAudience(name), connection.outbox, isFinal);
   }
 
   /** Like `Channel.remove`, but does nothing if `sink` is no longer the connection's socket. */
   revoke(connectionId: string, sink: ConnectionSink, name: string): void {
-    const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    if (outbox?.sink === sink) this.#removeAndNotify(outbox, name, "renewal");
+    const connection = this.#connectionOf(connectionId, sink);
+    if (connection !== undefined) this.#removeAndNotify(connection.outbox, name, "renewal");
+  }
+
+  /** Returns the local connection with this id, unless it has closed or a newer socket has replaced `sink`. */
+  #connectionOf(connectionId: string, sink: ConnectionSink): LocalConnection | undefined {
+    const connection = this.#context.directory.localConnection(connectionId);
+    return connection?.outbox.sink === sink ? connection : undefined;
   }
 
   /**

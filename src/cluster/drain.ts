@@ -232,19 +232,13 @@ export class Drain {
   }
 
   async #move({ clients, isCostly }: Batch): Promise<void> {
-    const { channels, clock } = this.#parts;
+    const { clock } = this.#parts;
     const [startedAt, movedBefore] = [clock.now(), this.#moved];
-    const share = clients.length / this.#left();
     this.#updateTargets();
     const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
-    const quietMs = quietTimer(clock, () => this.#moved - channels.disconnectedWeight);
-    // Also waits for clients to resubscribe, because Bun and Deno accept connections faster than subscriptions.
-    const hasQueue = (): boolean => Math.max(this.#missingCount, channels.disconnectedWeight) > sent - wanted;
-    const awaitsQueue = (): boolean =>
-      isCostly && quietMs() < QUIET_MS && hasQueue() &&
-      clock.now() - startedAt < (this.#deadline - LAST_CALL_MS - startedAt) * share;
+    const awaitsQueue = isCostly ? this.#queueWait(startedAt, clients.length, sent - wanted) : () => false;
     await this.#until(Infinity, () => {
       this.#countAnonymous();
       return !awaitsQueue() && (arrived() >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);
@@ -257,6 +251,21 @@ export class Drain {
     // ones may have to grow to meet the deadline.
     if (size === this.#batchSize || (next < this.#batchSize && !isCostly)) this.#batchSize = next;
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: size, ms });
+  }
+
+  /**
+   * Returns a function that reports whether the drain should still wait for the late clients of a costly batch: see
+   * `QUIET_MS`. The drain does not wait for the last `tolerated` clients.
+   */
+  #queueWait(startedAt: number, batchSize: number, tolerated: number): () => boolean {
+    const { channels, clock } = this.#parts;
+    const share = batchSize / (batchSize + this.#left());
+    const hasTime = (): boolean =>
+      clock.now() - startedAt < (this.#deadline - LAST_CALL_MS - startedAt) * share;
+    const quietMs = quietTimer(clock, () => this.#moved - channels.disconnectedWeight);
+    // Also waits for clients to resubscribe, because Bun and Deno accept connections faster than subscriptions.
+    const hasQueue = (): boolean => Math.max(this.#missingCount, channels.disconnectedWeight) > tolerated;
+    return () => quietMs() < QUIET_MS && hasQueue() && hasTime();
   }
 
   /**
