@@ -238,7 +238,9 @@ export class Drain {
     const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
-    const awaitsQueue = isCostly ? this.#queueWait(startedAt, clients.length, sent - wanted) : () => false;
+    const awaitsQueue = isCostly && sent > 0
+      ? this.#queueWait(startedAt, clients.length, sent - wanted)
+      : () => false;
     await this.#until(Infinity, () => {
       this.#countAnonymous();
       return !awaitsQueue() && (arrived() >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);

@@ -858,6 +858,20 @@ describe("a leaving node with members of presence channels", () => {
     },
   );
 
+  test("the last node of a cluster does not wait for clients that have nowhere to reconnect", async () => {
+    const { sim, a, b } = await crowded();
+    await leave(sim, b);
+    // This member's grace period looks like a queue of clients.
+    const visitor = a.connect("visitor");
+    await sim.settle(a.cluster.channel("room").add("visitor"));
+    a.cluster.unregisterConnection("visitor", visitor);
+    const { refused, batches } = await leave(sim, a);
+    expect(refused).toBe(1_000);
+    expect(batches.length).toBeGreaterThan(1);
+    expect(batches.filter(({ ms }) => ms > 0)).toEqual([]);
+    await sim.stop();
+  });
+
   test("slow batches that were cut short do not lower the batch size", async () => {
     const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 2_200 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
