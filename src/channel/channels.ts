@@ -103,6 +103,8 @@ export interface SubscribeOptions {
 }
 
 export class Channels {
+  /** See `ChannelsOptions`. */
+  readonly connectionChannelsMax: number;
   readonly requestLoad: RequestLoad;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
@@ -143,6 +145,7 @@ export class Channels {
   constructor(context: ChannelsContext) {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
+    this.connectionChannelsMax = options.connectionChannelsMax;
     this.requestLoad = new RequestLoad(options, memory.bytesMax);
     this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
     this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());

@@ -115,20 +115,27 @@ export type IdentityCopy =
     readonly original: Identity;
   };
 
-/** Throws if a getter of `original` throws, or if the options of a channel are invalid. Validates nothing else. */
-export function copyIdentity(original: Identity): IdentityCopy {
+/**
+ * Throws if a getter of `original` throws, if it lists more than `channelsMax` channels, or if the options of a
+ * channel are invalid. Validates nothing else.
+ */
+export function copyIdentity(original: Identity, channelsMax: number = Infinity): IdentityCopy {
   const { connectionId, userId, channels, tags, expiresAt } = original;
   return {
     original,
     connectionId,
     userId,
-    channels: isRecord(channels) ? copyChannels(channels) : channels as IdentityCopy["channels"],
+    channels: isRecord(channels) ? copyChannels(channels, channelsMax) : channels as IdentityCopy["channels"],
     tags,
     expiresAt,
   };
 }
 
-function copyChannels(channels: Readonly<Record<string, MemberOptions>>): Record<string, Grant> {
+function copyChannels(channels: Readonly<Record<string, MemberOptions>>, max: number): Record<string, Grant> {
+  const { length } = Object.keys(channels);
+  if (length > max) {
+    throw new FlotillaError("too-large", `it lists ${length} channels, but connectionChannelsMax is ${max}`);
+  }
   // Channels with the same `info` share one copy, to save memory. The same object is also encoded only once.
   const grants = new Map<string | undefined, Grant>(), texts = new Map<unknown, string | undefined>();
   return Object.fromEntries(
@@ -268,7 +275,7 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
     const fields = { identity: shown(identity), properties: shown(names.join(", ")) };
     return invalid("has none of the expected properties", fields);
   }
-  const copy = copyIdentity(identity);
+  const copy = copyIdentity(identity, serving.channels.connectionChannelsMax);
   const { connectionId = randomId(serving.random), expiresAt = Infinity } = copy;
   if (!isConnectionId(connectionId)) {
     return invalid("has an invalid connectionId", {

@@ -102,6 +102,7 @@ export interface Serving {
     | "membersJson"
     | "list"
     | "recentCloses"
+    | "connectionChannelsMax"
     | "requestLoad"
     | "rightsBudget"
     | "authorizeCalls"
@@ -132,7 +133,8 @@ export interface Identity {
   /**
    * Channels to which the connection is subscribed as soon as it is open, by name, for example
    * `{ "room:42": { info: { name: "Ann" } } }`. These subscriptions need no permission from `authorize`, but
-   * the actions `publish` and `presence` still do.
+   * the actions `publish` and `presence` still do. An identity with more channels than `connectionChannelsMax` is
+   * invalid: the node logs an error, and refuses the client or its renewal.
    *
    * Other nodes learn of the subscriptions after a short delay, usually a few milliseconds. The client may miss
    * messages that they publish before then. To be sure that all nodes know, the client can await `subscribe()`.

@@ -25,7 +25,7 @@ import { FlotillaError } from "../../src/lib/errors.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { Rests } from "../../src/lib/rests.ts";
 import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
-import { copyIdentity } from "../../src/server/admission.ts";
+import { admissionOf, copyIdentity } from "../../src/server/admission.ts";
 import { ClientChannels } from "../../src/server/client_channels.ts";
 import { ClientRights, RIGHT_BYTES } from "../../src/server/client_rights.ts";
 import type { RouteOptions } from "../../src/server/serving.ts";
@@ -179,6 +179,22 @@ describe("a member's info", () => {
 });
 
 describe("a client", () => {
+  test("a client with too many channels in its identity is refused before the node reads them", async () => {
+    const sim = new SimCluster(3);
+    const errors: unknown[] = [];
+    const logger = { ...silentLogger, error: (...entry: unknown[]) => void errors.push(entry) };
+    const { serving } = (await sim.node("a", { logger, connectionChannelsMax: 2 })).cluster;
+    let reads = 0;
+    const options = { info: { toJSON: () => reads++ } };
+    const admit = (...names: string[]) =>
+      admissionOf({ channels: Object.fromEntries(names.map((name) => [name, options])) }, null, serving);
+    expect(admit("a", "b", "c")).toMatchObject({ admitted: false, code: 1011 });
+    expect(reads).toBe(0);
+    expect(JSON.stringify(errors)).toContain("3 channels, but connectionChannelsMax is 2");
+    expect(admit("a", "b")).toMatchObject({ admitted: true });
+    await sim.stop();
+  });
+
   test("a client may subscribe to 1,000 channels, gets an error for each further channel, and stays connected", async () => {
     await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
     const client = await connect(`${node.url}/ws`, { logger: silentLogger });

@@ -144,6 +144,7 @@ export class FakeCluster implements ServedCluster {
         membersJson: withoutChannels,
         list: withoutChannels,
         recentCloses: new RecentCloses(),
+        connectionChannelsMax: CHANNELS_DEFAULTS.connectionChannelsMax,
         requestLoad: new RequestLoad(CHANNELS_DEFAULTS, Infinity),
         rightsBudget: new ByteBudget(Infinity),
         authorizeCalls: new PacedCalls(systemClock),
