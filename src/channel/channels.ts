@@ -24,7 +24,8 @@ import type { Links } from "../link/contract.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
-import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
+import { ChannelList, type ChannelQuery, type ListedChannel } from "./channel_list.ts";
+import { ChannelRequests } from "./channel_requests.ts";
 import {
   type Channel,
   CHANNEL_LISTS_PORT,
@@ -133,6 +134,7 @@ export class Channels {
   readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
+  readonly #channelList: ChannelList;
   readonly #subscriptionJobs: PacedJobs;
   readonly #openJobs: PacedJobs;
   readonly #watchJobs: PacedJobs;
@@ -184,6 +186,7 @@ export class Channels {
     const listContext = { ...context, rests };
     const queries = new MemberQueries(listContext, this.#audiences, this.#listRequests);
     this.#memberLists = new MemberLists(listContext, this.#audiences, queries, this.#feeds);
+    this.#channelList = new ChannelList(listContext, this.#audiences, this.#listRequests);
   }
 
   start(): void {
@@ -342,25 +345,9 @@ export class Channels {
     return this.#audiences.reloadCostOf(outbox);
   }
 
-  /**
-   * Returns the first `limit` channels in the order of their names, each with its number of connected
-   * members. Each returned name begins with `prefix` and sorts after `after`. A channel stays in the list for
-   * one second after its last subscriber or listener has gone. Like `Channel.members`, skips nodes that time
-   * out, and rejects with `backpressure` or `not-running`.
-   */
-  async list(
-    { prefix = "", after = "", limit }: { prefix?: string; after?: string; limit: number },
-  ): Promise<{ name: string; members: number }[]> {
-    await this.#context.joined();
-    const names = this.#audiences.names(channelAudience(prefix), channelAudience(after), limit);
-    const counts = new Map(names.map((name) => [name, 0]));
-    const count = async (nodeId: string): Promise<void> => {
-      const here = await this.#listRequests.call(nodeId, "counts", names) as number[];
-      names.forEach((name, index) => counts.set(name, (counts.get(name) ?? 0) + (here[index] ?? 0)));
-    };
-    const nodeIds = new Set(names.flatMap((name) => this.#audiences.nodesOf(name)));
-    await Promise.all([...nodeIds].map((nodeId) => count(nodeId).catch(skipUnreachable)));
-    return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
+  /** See `ChannelList.page`. */
+  list(query: ChannelQuery): Promise<ListedChannel[]> {
+    return this.#channelList.page(query);
   }
 
   // --- This node's own connections ---

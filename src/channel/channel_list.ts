@@ -1,0 +1,81 @@
+import type { Clock } from "../lib/clock.ts";
+import { FlotillaError } from "../lib/errors.ts";
+import type { PacedJobs } from "../lib/paced_jobs.ts";
+import type { Rests } from "../lib/rests.ts";
+import type { Joined, RouterOptions } from "../router/contract.ts";
+import { type Audiences, channelAudience } from "./audiences.ts";
+import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
+
+/** How many pages the node selects in one turn of the event loop. Each page takes a scan of the whole table. */
+const TURN_PAGES = 1;
+
+/** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
+export interface ChannelQuery {
+  readonly prefix?: string;
+  readonly after?: string;
+  readonly limit: number;
+}
+
+export interface ListedChannel {
+  readonly name: string;
+  /** The number of connected members. */
+  readonly members: number;
+}
+
+interface ChannelListContext {
+  readonly clock: Clock;
+  readonly rests: Rests;
+  readonly joined: Joined;
+  readonly options: Pick<RouterOptions, "deliveryTimeoutMs">;
+}
+
+/** Lists the channels of the whole cluster, page by page. */
+export class ChannelList {
+  readonly #context: ChannelListContext;
+  readonly #audiences: Audiences;
+  readonly #requests: ChannelRequests;
+  readonly #scans: PacedJobs;
+
+  constructor(context: ChannelListContext, audiences: Audiences, requests: ChannelRequests) {
+    this.#context = context;
+    this.#audiences = audiences;
+    this.#requests = requests;
+    this.#scans = context.rests.jobs(TURN_PAGES);
+  }
+
+  /**
+   * Returns channels in the order of their names. A channel stays in the list for one second after its last
+   * subscriber or listener has gone. Like `Channel.members`, skips nodes that time out, and rejects with
+   * `backpressure` or `not-running`.
+   */
+  async page(query: ChannelQuery): Promise<ListedChannel[]> {
+    await this.#context.joined();
+    const names = await this.#namesInTurn(query);
+    const counts = new Map(names.map((name) => [name, 0]));
+    const count = async (nodeId: string): Promise<void> => {
+      const here = await this.#requests.call(nodeId, "counts", names) as number[];
+      names.forEach((name, index) => counts.set(name, (counts.get(name) ?? 0) + (here[index] ?? 0)));
+    };
+    const nodeIds = new Set(names.flatMap((name) => this.#audiences.nodesOf(name)));
+    await Promise.all([...nodeIds].map((nodeId) => count(nodeId).catch(skipUnreachable)));
+    return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
+  }
+
+  /** Scans the table in a turn that has budget left. Rejects if that turn comes after `deliveryTimeoutMs`. */
+  #namesInTurn({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
+    const { clock, options } = this.#context;
+    const deadline = clock.now() + options.deliveryTimeoutMs;
+    return this.#scans.call(() => {
+      if (clock.now() > deadline) {
+        throw new FlotillaError(
+          "backpressure",
+          "cannot list channels: too many calls are waiting; try again later",
+        );
+      }
+      return {
+        result: this.#audiences.names(channelAudience(prefix), channelAudience(after), limit),
+        cost: 1,
+      };
+    });
+  }
+}
