@@ -6,8 +6,8 @@ import type { Joined, RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 
-/** How many pages the node selects in one turn of the event loop. Each page takes a scan of the whole table. */
-const TURN_PAGES = 1;
+/** How long the node may spend on scans in one turn of the event loop. Each page takes a scan of the whole table. */
+const TURN_SCANS_MS = 10;
 
 /** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
 export interface ChannelQuery {
@@ -22,6 +22,8 @@ export interface ListedChannel {
   readonly members: number;
 }
 
+type Table = Pick<Audiences, "names" | "nodesOf">;
+
 interface ChannelListContext {
   readonly clock: Clock;
   readonly rests: Rests;
@@ -32,15 +34,15 @@ interface ChannelListContext {
 /** Lists the channels of the whole cluster, page by page. */
 export class ChannelList {
   readonly #context: ChannelListContext;
-  readonly #audiences: Audiences;
-  readonly #requests: ChannelRequests;
+  readonly #audiences: Table;
+  readonly #requests: Pick<ChannelRequests, "call">;
   readonly #scans: PacedJobs;
 
-  constructor(context: ChannelListContext, audiences: Audiences, requests: ChannelRequests) {
+  constructor(context: ChannelListContext, audiences: Table, requests: Pick<ChannelRequests, "call">) {
     this.#context = context;
     this.#audiences = audiences;
     this.#requests = requests;
-    this.#scans = context.rests.jobs(TURN_PAGES);
+    this.#scans = context.rests.jobs(TURN_SCANS_MS);
   }
 
   /**
@@ -66,16 +68,15 @@ export class ChannelList {
     const { clock, options } = this.#context;
     const deadline = clock.now() + options.deliveryTimeoutMs;
     return this.#scans.call(() => {
-      if (clock.now() > deadline) {
+      const startedAt = clock.now();
+      if (startedAt > deadline) {
         throw new FlotillaError(
           "backpressure",
           "cannot list channels: too many calls are waiting; try again later",
         );
       }
-      return {
-        result: this.#audiences.names(channelAudience(prefix), channelAudience(after), limit),
-        cost: 1,
-      };
+      const result = this.#audiences.names(channelAudience(prefix), channelAudience(after), limit);
+      return { result, cost: clock.now() - startedAt };
     });
   }
 }

@@ -872,32 +872,9 @@ describe("members", () => {
     const count = () =>
       a.cluster.serving.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
     // At most 10,000 requests to one node may be in flight.
-    sim.hub.setFaults({ latencyMs: 100 });
     const counts = Promise.all(Array.from({ length: 10_001 }, count));
-    await sim.clock.advance(1);
     expect(await sim.settle(codeOf(a.cluster.user("bob").connections()))).toBe("backpressure");
     expect([...new Set(await sim.settle(counts))]).toEqual([1, "backpressure"]);
-  });
-
-  test("a burst of channels.list() calls is spread over turns of the event loop", async () => {
-    await using it = await world();
-    const { sim, a } = it;
-    let answered = 0;
-    const inFirstTurn = new Promise<number>((resolve) => a.clock.timer(0, () => resolve(answered)));
-    const list = () => a.cluster.serving.channels.list({ limit: 1 }).then(() => answered++);
-    for (let call = 0; call < 10; call++) void list();
-    await sim.clock.advance(1);
-    expect([await inFirstTurn, answered]).toEqual([1, 10]);
-  });
-
-  test("channels.list() rejects with `backpressure` if it has waited longer than deliveryTimeoutMs", async () => {
-    await using it = await world({ deliveryTimeoutMs: 100 });
-    const { sim, a } = it;
-    a.clock.pause();
-    const codes = Promise.all([1, 2].map(() => codeOf(a.cluster.serving.channels.list({ limit: 1 }))));
-    await sim.clock.advance(101);
-    a.clock.resume();
-    expect(await sim.settle(codes)).toEqual(["resolved", "backpressure"]);
   });
 
   test("on shutdown, pending members() and list() calls reject instead of returning incomplete results", async () => {

@@ -136,8 +136,6 @@ class World {
     const { channels } = this.#node.cluster.serving;
     const left = await this.#sim.settle(channels.list({ limit: 10 }));
     if (left.some(({ members }) => members > 0)) this.problems.push("a subscription has leaked");
-    // The budget of `list()` ends with the turn, by a timer of 0 ms.
-    await clock.advance(0);
   }
 
   #step(client: FlotillaClient, name: string): void {

@@ -1,0 +1,40 @@
+import { describe, expect, test } from "bun:test";
+import { ChannelList } from "../../src/channel/channel_list.ts";
+import { Rests } from "../../src/lib/rests.ts";
+import { codeOf } from "../support/code_of.ts";
+import { SimClock } from "../support/sim_clock.ts";
+
+/** Asks for ten pages at once, from a table whose scan blocks the node for `scanMs`. */
+function burst(scanMs: number, deliveryTimeoutMs = 5_000) {
+  const sim = new SimClock();
+  const table = { scans: 0, names: () => (table.scans++, []), nodesOf: () => [] };
+  const clock = Object.assign(sim.view(), { now: () => sim.now() + table.scans * scanMs });
+  const context = {
+    clock,
+    rests: new Rests(clock),
+    joined: () => Promise.resolve(undefined),
+    options: { deliveryTimeoutMs },
+  };
+  const list = new ChannelList(context, table, { call: () => Promise.resolve([]) });
+  const codes = Promise.all(Array.from({ length: 10 }, () => codeOf(list.page({ limit: 1 }))));
+  const scansInFirstTurn = new Promise((resolve) => sim.timer(0, () => resolve(table.scans)));
+  return sim.advance(1_000).then(async () => ({
+    codes: await codes,
+    scansInFirstTurn: await scansInFirstTurn,
+  }));
+}
+
+describe("a burst of requests for the list of channels", () => {
+  test("is answered at once if the table is small", async () => {
+    expect(await burst(0.5)).toEqual({ codes: Array(10).fill("resolved"), scansInFirstTurn: 10 });
+  });
+
+  test("is spread over turns of the event loop if the table is large", async () => {
+    expect(await burst(20)).toEqual({ codes: Array(10).fill("resolved"), scansInFirstTurn: 1 });
+  });
+
+  test("rejects the requests that have waited longer than deliveryTimeoutMs", async () => {
+    const { codes } = await burst(20, 50);
+    expect(codes).toEqual([...Array(3).fill("resolved"), ...Array(7).fill("backpressure")]);
+  });
+});
