@@ -53,6 +53,8 @@ export class ChannelList {
   async page(query: ChannelQuery): Promise<ListedChannel[]> {
     await this.#context.joined();
     const names = await this.#namesInTurn(query);
+    // A node that has stopped in the meantime has dropped the claims of its peers.
+    await this.#context.joined();
     const counts = new Map(names.map((name) => [name, 0]));
     const count = async (nodeId: string): Promise<void> => {
       const here = await this.#requests.call(nodeId, "counts", names) as number[];

@@ -1,18 +1,22 @@
 import { describe, expect, test } from "bun:test";
 import { ChannelList } from "../../src/channel/channel_list.ts";
+import { FlotillaError } from "../../src/lib/errors.ts";
 import { Rests } from "../../src/lib/rests.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 /** Asks for ten pages at once, from a table whose scan blocks the node for `scanMs`. */
-function burst(scanMs: number, deliveryTimeoutMs = 5_000) {
+function burst(scanMs: number, { deliveryTimeoutMs = 5_000, stopsAfterScans = Infinity } = {}) {
   const sim = new SimClock();
   const table = { scans: 0, names: () => (table.scans++, []), nodesOf: () => [] };
   const clock = Object.assign(sim.view(), { now: () => sim.now() + table.scans * scanMs });
   const context = {
     clock,
     rests: new Rests(clock),
-    joined: () => Promise.resolve(undefined),
+    joined: () =>
+      table.scans > stopsAfterScans
+        ? Promise.reject(new FlotillaError("not-running", "stopped"))
+        : Promise.resolve(undefined),
     options: { deliveryTimeoutMs },
   };
   const list = new ChannelList(context, table, { call: () => Promise.resolve([]) });
@@ -33,8 +37,13 @@ describe("a burst of requests for the list of channels", () => {
     expect(await burst(20)).toEqual({ codes: Array(10).fill("resolved"), scansInFirstTurn: 1 });
   });
 
+  test("rejects the requests that still wait when the node stops", async () => {
+    const { codes } = await burst(20, { stopsAfterScans: 2 });
+    expect(codes).toEqual([...Array(2).fill("resolved"), ...Array(8).fill("not-running")]);
+  });
+
   test("rejects the requests that have waited longer than deliveryTimeoutMs", async () => {
-    const { codes } = await burst(20, 50);
+    const { codes } = await burst(20, { deliveryTimeoutMs: 50 });
     expect(codes).toEqual([...Array(3).fill("resolved"), ...Array(7).fill("backpressure")]);
   });
 });

@@ -872,7 +872,9 @@ describe("members", () => {
     const count = () =>
       a.cluster.serving.channels.list({ limit: 1 }).then(([news]) => news?.members, ({ code }) => code);
     // At most 10,000 requests to one node may be in flight.
+    sim.hub.setFaults({ latencyMs: 100 });
     const counts = Promise.all(Array.from({ length: 10_001 }, count));
+    await sim.clock.advance(1);
     expect(await sim.settle(codeOf(a.cluster.user("bob").connections()))).toBe("backpressure");
     expect([...new Set(await sim.settle(counts))]).toEqual([1, "backpressure"]);
   });
