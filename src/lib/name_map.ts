@@ -98,6 +98,16 @@ export class OrderedNameMap<Value> {
   }
 }
 
+/** Like `[...new Set(names)]`, for names that a client chooses. */
+export function distinctNames(names: readonly string[]): string[] {
+  const seen = new OrderedNameMap<true>();
+  return names.filter((name) => {
+    if (seen.has(name)) return false;
+    seen.set(name, true);
+    return true;
+  });
+}
+
 /**
  * Returns a key whose hash a client cannot predict. A crafted run of characters makes Bun's hash ignore everything
  * before it and the next eight characters. So the secret part comes last, and is longer than eight characters.

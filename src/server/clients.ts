@@ -18,6 +18,7 @@ import {
 import type { Bytes } from "../lib/bytes.ts";
 import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
+import { distinctNames } from "../lib/name_map.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
@@ -539,5 +540,5 @@ function channelsIn(url: string): string[] | undefined {
   // Checking each parameter is slow, so it is skipped if the whole query can be decoded.
   const isMalformed = decoded(search) === undefined && search.slice(1).split("&")
     .some((parameter) => new URLSearchParams(parameter).has("channel") && decoded(parameter) === undefined);
-  return isMalformed ? undefined : [...new Set(searchParams.getAll("channel"))];
+  return isMalformed ? undefined : distinctNames(searchParams.getAll("channel"));
 }

@@ -3,7 +3,7 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { NameMap, saltedKey } from "../lib/name_map.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;
@@ -41,7 +41,8 @@ export class Replies {
   #completeSince = Infinity;
   /**
    * For each client whose retry has arrived before the original request: when the retry's connection opened. The
-   * original may still wait on an older connection, and a busy node may evict the reply in the meantime.
+   * original may still wait on an older connection, and a busy node may evict the reply in the meantime. The keys
+   * are salted, because clients choose their sender ids.
    */
   readonly #retriedOn = new Map<string, number>();
 
@@ -79,10 +80,11 @@ export class Replies {
     if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
       return Promise.resolve(lost(number, "the node no longer knows whether it has handled the request"));
     }
-    if (connectedAt < (this.#retriedOn.get(client) ?? -Infinity)) {
+    const salted = saltedKey(client);
+    if (connectedAt < (this.#retriedOn.get(salted) ?? -Infinity)) {
       return Promise.resolve(lost(number, "the client has a newer connection"));
     }
-    if (ageMs > 0) this.#recordRetry(client, connectedAt);
+    if (ageMs > 0) this.#recordRetry(salted, connectedAt);
     const frame = answer().then((data) => encodeReply(number, data));
     const remembered: Remembered = {
       id,
@@ -109,9 +111,9 @@ export class Replies {
     return frame;
   }
 
-  #recordRetry(client: string, connectedAt: number): void {
-    this.#retriedOn.delete(client);
-    this.#retriedOn.set(client, connectedAt);
+  #recordRetry(salted: string, connectedAt: number): void {
+    this.#retriedOn.delete(salted);
+    this.#retriedOn.set(salted, connectedAt);
     if (this.#retriedOn.size <= RETRYING_CLIENTS_MAX) return;
     this.#retriedOn.delete(this.#retriedOn.keys().next().value as string);
   }

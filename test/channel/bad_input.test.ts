@@ -318,6 +318,38 @@ describe("a client", () => {
     await sim.stop();
   });
 
+  test("a node does not use the sender id of a retry or the channels of a URL as keys without a salt", async () => {
+    const sim = new SimCluster(3);
+    const { cluster } = await sim.node("a");
+    const handlers = { authorize: () => false };
+    // A node handles a retry only if it already had clients when the original request was sent.
+    openClient(cluster, "eve", { isSdk: true, handlers });
+    await sim.clock.advance(2_000);
+    const retrying = openClient(cluster, "mallory", { isSdk: true, handlers });
+    const retry = {
+      ...request(TOPIC.publish, encodePublish("room", "")),
+      sender: new Uint8Array(12).fill(0xee),
+      ageMs: 1,
+    };
+    const keys: unknown[] = [];
+    const [{ set }, { add }] = [Map.prototype, Set.prototype];
+    try {
+      Map.prototype.set = function (key, value) {
+        return keys.push(key), set.call(this, key, value);
+      };
+      Set.prototype.add = function (key) {
+        return keys.push(key), add.call(this, key);
+      };
+      retrying.message(encodeRequest(retry));
+      openClient(cluster, "trudy", { isSdk: false, handlers, url: "ws://a/ws?channel=chosen" });
+    } finally {
+      Map.prototype.set = set;
+      Set.prototype.add = add;
+    }
+    expect(keys.filter((key) => key === "chosen" || key === "e".repeat(24))).toEqual([]);
+    await sim.stop();
+  });
+
   test("no large Map or Set has keys that clients choose, because these keys could collide on Bun", async () => {
     const sim = new SimCluster(3);
     const options = { channels: { "*": { presence: true } } };

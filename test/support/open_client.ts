@@ -5,6 +5,7 @@ import type { Identity, ServedCluster } from "../../src/server/serving.ts";
 
 interface ClientOptions {
   readonly isSdk: boolean;
+  readonly url?: string;
   readonly ownId?: boolean;
   readonly identity?: Identity;
   readonly handlers?: ClientHandlers;
@@ -18,11 +19,11 @@ export function openClient(
   connectionId: string,
   options: ClientOptions,
 ): SocketEvents {
-  const { isSdk, ownId = false, identity = {}, handlers = {} } = options;
+  const { isSdk, url = "ws://a/ws", ownId = false, identity = {}, handlers = {} } = options;
   const socket = options.socket ?? { bufferedBytes: 0, send: () => true, close() {}, terminate() {} };
   const admission = { admitted: true, connectionId, ownId, identity: copyIdentity(identity) } as const;
   const arrival = {
-    url: "ws://a/ws",
+    url,
     headers: new Headers(),
     isSdk,
     remote: undefined,
