@@ -105,3 +105,13 @@ test("the CBOR encoder frees its buffer after a long value, such as a Socket.IO 
   const [, kept] = await child.waitFor(/(\d+) MB/);
   expect(Number(kept)).toBeLessThan(20);
 }, 30_000);
+
+test(
+  "the error of a failed members() call does not keep later presence events in the SDK's memory",
+  async () => {
+    await using child = startWithGc("presence_event_memory.ts");
+    const [, kept] = await child.waitFor(/(\d+) of 100 events/);
+    expect(Number(kept)).toBeLessThan(5);
+  },
+  30_000,
+);
