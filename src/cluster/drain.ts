@@ -174,6 +174,7 @@ export class Drain {
     await this.#until(startedAt + noticeMs, () => clock.now() >= this.#deadline - reservedMs);
     this.#isGivingNotice = false;
     while (!this.#isOver) {
+      this.#updateTargets();
       const batch = this.#nextBatch();
       if (batch.clients.length > 0) {
         await this.#move(batch);
@@ -223,6 +224,8 @@ export class Drain {
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
       if (clients.push(connection) === this.#batchSize) break;
+      // Small batches only protect the nodes that take the clients.
+      if (this.#spread.isEmpty) continue;
       reloadCost += this.#parts.channels.reloadCostOf(outbox);
       if (reloadCost < BATCH_RELOAD_COST_MAX) continue;
       sizeMin ??= batchSizeToFinish(this.#left(), this.#batches.at(-1)?.ms ?? 0, untilLastCallMs);
@@ -234,13 +237,10 @@ export class Drain {
   async #move({ clients, isCostly }: Batch): Promise<void> {
     const { clock } = this.#parts;
     const [startedAt, movedBefore] = [clock.now(), this.#moved];
-    this.#updateTargets();
     const sent = clients.filter((connection) => this.#send(connection)).length;
     const wanted = Math.ceil(sent * ARRIVED_SHARE);
     const arrived = (): number => this.#moved - movedBefore;
-    const awaitsQueue = isCostly && sent > 0
-      ? this.#queueWait(startedAt, clients.length, sent - wanted)
-      : () => false;
+    const awaitsQueue = isCostly ? this.#queueWait(startedAt, clients.length, sent - wanted) : () => false;
     await this.#until(Infinity, () => {
       this.#countAnonymous();
       return !awaitsQueue() && (arrived() >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);

@@ -19,6 +19,11 @@ interface Turn {
 export class Spread {
   #targets: Turn[] = [];
 
+  /** Whether no node can take clients. */
+  get isEmpty(): boolean {
+    return this.#targets.length === 0;
+  }
+
   /**
    * Updates the targets and their weights. Targets that were there before keep their place in the rotation.
    */

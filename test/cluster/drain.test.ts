@@ -858,17 +858,14 @@ describe("a leaving node with members of presence channels", () => {
     },
   );
 
-  test("the last node of a cluster does not wait for clients that have nowhere to reconnect", async () => {
+  test("the last node of a cluster closes its clients in batches of the usual size, without waiting", async () => {
     const { sim, a, b } = await crowded();
     await leave(sim, b);
     // This member's grace period looks like a queue of clients.
     const visitor = a.connect("visitor");
     await sim.settle(a.cluster.channel("room").add("visitor"));
     a.cluster.unregisterConnection("visitor", visitor);
-    const { refused, batches } = await leave(sim, a);
-    expect(refused).toBe(1_000);
-    expect(batches.length).toBeGreaterThan(1);
-    expect(batches.filter(({ ms }) => ms > 0)).toEqual([]);
+    expect(await leave(sim, a)).toMatchObject({ refused: 1_000, batches: [{ size: 1_000, ms: 0 }] });
     await sim.stop();
   });
 
