@@ -6,7 +6,7 @@ import type { Joined, RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 
-/** How long the node may spend on scans in one turn of the event loop. Each page takes a scan of the whole table. */
+/** How long the node may spend on scans in one turn of the event loop. Each page requires a scan of all channels. */
 const TURN_SCANS_MS = 10;
 
 /** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
@@ -53,7 +53,7 @@ export class ChannelList {
   async page(query: ChannelQuery): Promise<ListedChannel[]> {
     await this.#context.joined();
     const names = await this.#namesInTurn(query);
-    // A node that has stopped in the meantime has dropped the claims of its peers.
+    // Rejects if this node has stopped in the meantime, because it then no longer knows the channels of its peers.
     await this.#context.joined();
     const counts = new Map(names.map((name) => [name, 0]));
     const count = async (nodeId: string): Promise<void> => {
@@ -65,7 +65,7 @@ export class ChannelList {
     return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
   }
 
-  /** Scans the table in a turn that has budget left. Rejects if that turn comes after `deliveryTimeoutMs`. */
+  /** Scans the table in a turn that has budget left. Rejects if the call has waited longer than `deliveryTimeoutMs`. */
   #namesInTurn({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
     const { clock, options } = this.#context;
     const deadline = clock.now() + options.deliveryTimeoutMs;

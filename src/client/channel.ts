@@ -157,7 +157,7 @@ export class Channel implements ClientChannel {
     };
     // `finally` is needed because `#ask` does not call `onReply` if the name or the options are invalid.
     const asked = this.#ask(TOPIC.members, this.name, options, { onReply }).finally(onReply);
-    // On V8, an error's stack trace keeps `start` in memory, and with it all later events.
+    // On V8, the error's stack trace would otherwise keep `start` and all later events in memory.
     asked.catch(() => start = {});
     const listed: Member[] = JSON.parse(await asked as string);
     // Waits for the next turn of the event loop, because Deno delivers messages between microtasks.

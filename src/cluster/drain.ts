@@ -224,7 +224,7 @@ export class Drain {
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
       if (outbox.openRequests > 0 && !isLastCall) continue;
       if (clients.push(connection) === this.#batchSize) break;
-      // Small batches only protect the nodes that take the clients.
+      // Without a target, there is no node to overload, so the batch is not cut short.
       if (this.#spread.isEmpty) continue;
       reloadCost += this.#parts.channels.reloadCostOf(outbox);
       if (reloadCost < BATCH_RELOAD_COST_MAX) continue;
@@ -257,7 +257,7 @@ export class Drain {
 
   /**
    * Returns a function that reports whether the drain should still wait for the late clients of a costly batch: see
-   * `QUIET_MS`. The drain does not wait for the last `tolerated` clients.
+   * `QUIET_MS`. The wait ends when at most `tolerated` clients are still missing.
    */
   #queueWait(startedAt: number, batchSize: number, tolerated: number): () => boolean {
     const { channels, clock } = this.#parts;

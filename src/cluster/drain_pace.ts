@@ -7,7 +7,7 @@ export const BATCH_SIZE_MAX = 10_000;
 /**
  * A batch is cut short once its clients have this total `reloadCostOf()`, which keeps one node busy for about a
  * second. In a larger batch, the last clients could reconnect after `leaveDelayMs`, which
- * causes `leave` and `join` events.
+ * causes `leave` and `join` events. Does not apply while no node can take clients.
  */
 export const BATCH_RELOAD_COST_MAX = 30_000_000;
 /**

@@ -116,7 +116,7 @@ export type IdentityCopy =
   };
 
 /**
- * Throws if a getter of `original` throws, if it lists more than `channelsMax` channels, or if the options of a
+ * Throws if `original` lists more than `channelsMax` channels, if one of its getters throws, or if the options of a
  * channel are invalid. Validates nothing else.
  */
 export function copyIdentity(original: Identity, channelsMax: number = Infinity): IdentityCopy {
@@ -134,7 +134,8 @@ export function copyIdentity(original: Identity, channelsMax: number = Infinity)
 function copyChannels(channels: Readonly<Record<string, MemberOptions>>, max: number): Record<string, Grant> {
   const { length } = Object.keys(channels);
   if (length > max) {
-    throw new FlotillaError("too-large", `it lists ${length} channels, but connectionChannelsMax is ${max}`);
+    const rule = `connectionChannelsMax is ${max}; list fewer channels, or raise that option`;
+    throw new FlotillaError("too-large", `it lists ${length} channels, but ${rule}`);
   }
   // Channels with the same `info` share one copy, to save memory. The same object is also encoded only once.
   const grants = new Map<string | undefined, Grant>(), texts = new Map<unknown, string | undefined>();

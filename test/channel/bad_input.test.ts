@@ -22,6 +22,7 @@ import type { Outbox } from "../../src/connection/outbox.ts";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
+import { saltedKey } from "../../src/lib/name_map.ts";
 import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { Rests } from "../../src/lib/rests.ts";
 import { PAUSE_TURNS, pausingClock } from "../../src/lib/server_clock.ts";
@@ -179,7 +180,7 @@ describe("a member's info", () => {
 });
 
 describe("a client", () => {
-  test("a client with too many channels in its identity is refused before the node reads them", async () => {
+  test("an identity with too many channels is refused before the node encodes their `info`", async () => {
     const sim = new SimCluster(3);
     const errors: unknown[] = [];
     const logger = { ...silentLogger, error: (...entry: unknown[]) => void errors.push(entry) };
@@ -318,7 +319,7 @@ describe("a client", () => {
     await sim.stop();
   });
 
-  test("a node does not use the sender id of a retry or the channels of a URL as keys without a salt", async () => {
+  test("a node salts the sender id of a retry and the channels of a URL before it uses them as keys", async () => {
     const sim = new SimCluster(3);
     const { cluster } = await sim.node("a");
     const handlers = { authorize: () => false };
@@ -346,7 +347,10 @@ describe("a client", () => {
       Map.prototype.set = set;
       Set.prototype.add = add;
     }
-    expect(keys.filter((key) => key === "chosen" || key === "e".repeat(24))).toEqual([]);
+    for (const chosen of ["chosen", "e".repeat(24)]) {
+      expect(keys).not.toContain(chosen);
+      expect(keys).toContain(saltedKey(chosen));
+    }
     await sim.stop();
   });
 

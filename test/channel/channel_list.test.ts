@@ -28,12 +28,12 @@ function burst(scanMs: number, { deliveryTimeoutMs = 5_000, stopsAfterScans = In
   }));
 }
 
-describe("a burst of requests for the list of channels", () => {
-  test("is answered at once if the table is small", async () => {
+describe("ChannelList", () => {
+  test("answers a burst of requests at once if the table is small", async () => {
     expect(await burst(0.5)).toEqual({ codes: Array(10).fill("resolved"), scansInFirstTurn: 10 });
   });
 
-  test("is spread over turns of the event loop if the table is large", async () => {
+  test("spreads a burst of requests over turns of the event loop if the table is large", async () => {
     expect(await burst(20)).toEqual({ codes: Array(10).fill("resolved"), scansInFirstTurn: 1 });
   });
 

@@ -861,7 +861,7 @@ describe("a leaving node with members of presence channels", () => {
   test("the last node of a cluster closes its clients in batches of the usual size, without waiting", async () => {
     const { sim, a, b } = await crowded();
     await leave(sim, b);
-    // This member's grace period looks like a queue of clients.
+    // A member in its grace period must not make the drain wait.
     const visitor = a.connect("visitor");
     await sim.settle(a.cluster.channel("room").add("visitor"));
     a.cluster.unregisterConnection("visitor", visitor);
