@@ -22,7 +22,7 @@ export interface ListedChannel {
   readonly members: number;
 }
 
-type Table = Pick<Audiences, "names" | "nodesOf">;
+type KnownAudiences = Pick<Audiences, "names" | "nodesOf">;
 
 interface ChannelListContext {
   readonly clock: Clock;
@@ -34,11 +34,15 @@ interface ChannelListContext {
 /** Lists the channels of the whole cluster, page by page. */
 export class ChannelList {
   readonly #context: ChannelListContext;
-  readonly #audiences: Table;
+  readonly #audiences: KnownAudiences;
   readonly #requests: Pick<ChannelRequests, "call">;
   readonly #scans: PacedJobs;
 
-  constructor(context: ChannelListContext, audiences: Table, requests: Pick<ChannelRequests, "call">) {
+  constructor(
+    context: ChannelListContext,
+    audiences: KnownAudiences,
+    requests: Pick<ChannelRequests, "call">,
+  ) {
     this.#context = context;
     this.#audiences = audiences;
     this.#requests = requests;
@@ -65,7 +69,7 @@ export class ChannelList {
     return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
   }
 
-  /** Scans the table in a turn that has budget left. Rejects if the call has waited longer than `deliveryTimeoutMs`. */
+  /** Scans all channels in a turn that has budget left. Rejects if the call has waited longer than `deliveryTimeoutMs`. */
   #namesInTurn({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
     const { clock, options } = this.#context;
     const deadline = clock.now() + options.deliveryTimeoutMs;

@@ -41,7 +41,7 @@ const BUFFERED_PONGS_MAX = 8_192;
  * on Deno, each write waits for the previous one, so a few short messages queue and drain even for a dead client.
  */
 const DOWNLOAD_BYTES_MIN = 16_384;
-/** A client's pause is recomputed after at most this many ms. The rate limit may have recovered from an overload. */
+/** A client's pause is recomputed after at most this many ms, because an overload may have ended by then. */
 const REST_MS_MAX = 500;
 /** How many times each socket is checked within `heartbeatTimeoutMs`. */
 export const HEARTBEAT_CHECKS = 10;
