@@ -249,8 +249,8 @@ export class Drain {
     const size = clients.length;
     this.#batches.push({ size, arrived: arrived(), ms });
     const next = nextBatchSize(this.#batchSize, ms);
-    // Only a full batch shows that the other nodes can take more. A costly batch never lowers the size, because later
-    // ones may have to grow to meet the deadline.
+    // Only a full batch can raise the size. A batch that was cut short never lowers it, because later batches may
+    // have to grow to meet the deadline.
     if (size === this.#batchSize || (next < this.#batchSize && !isCostly)) this.#batchSize = next;
     this.#parts.events.emit("drain", { left: this.#left(), moved: this.#moved, batch: size, ms });
   }

@@ -63,8 +63,8 @@ export class NameMap<Value> {
 }
 
 /**
- * Like `NameMap`, for the tables of a single client. It keeps the order of insertion, and takes less memory while it
- * is empty, but more for each entry.
+ * Like `NameMap`, but keeps the order of insertion. It takes less memory while it is empty, and more for each entry,
+ * so it also suits the tables of a single client.
  */
 export class OrderedNameMap<Value> {
   readonly #entries = new Map<string, Value>();
@@ -100,12 +100,9 @@ export class OrderedNameMap<Value> {
 
 /** Like `[...new Set(names)]`, for names that a client chooses. */
 export function distinctNames(names: readonly string[]): string[] {
-  const seen = new OrderedNameMap<true>();
-  return names.filter((name) => {
-    if (seen.has(name)) return false;
-    seen.set(name, true);
-    return true;
-  });
+  const distinct = new OrderedNameMap<string>();
+  for (const name of names) distinct.set(name, name);
+  return Array.from(distinct, ([, name]) => name);
 }
 
 /**

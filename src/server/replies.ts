@@ -3,7 +3,7 @@ import { type Bytes, hex } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import { NameMap, saltedKey } from "../lib/name_map.ts";
+import { NameMap, OrderedNameMap } from "../lib/name_map.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;
@@ -41,10 +41,9 @@ export class Replies {
   #completeSince = Infinity;
   /**
    * For each client whose retry has arrived before the original request: when the retry's connection opened. The
-   * original may still wait on an older connection, and a busy node may evict the reply in the meantime. The keys
-   * are salted, because clients choose their sender ids.
+   * original may still wait on an older connection, and a busy node may evict the reply in the meantime.
    */
-  readonly #retriedOn = new Map<string, number>();
+  readonly #retriedOn = new OrderedNameMap<number>();
 
   constructor(clock: Pick<Clock, "now">) {
     this.#clock = clock;
@@ -80,11 +79,10 @@ export class Replies {
     if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
       return Promise.resolve(lost(number, "the node no longer knows whether it has handled the request"));
     }
-    const salted = saltedKey(client);
-    if (connectedAt < (this.#retriedOn.get(salted) ?? -Infinity)) {
+    if (connectedAt < (this.#retriedOn.get(client) ?? -Infinity)) {
       return Promise.resolve(lost(number, "the client has a newer connection"));
     }
-    if (ageMs > 0) this.#recordRetry(salted, connectedAt);
+    if (ageMs > 0) this.#recordRetry(client, connectedAt);
     const frame = answer().then((data) => encodeReply(number, data));
     const remembered: Remembered = {
       id,
@@ -111,11 +109,12 @@ export class Replies {
     return frame;
   }
 
-  #recordRetry(salted: string, connectedAt: number): void {
-    this.#retriedOn.delete(salted);
-    this.#retriedOn.set(salted, connectedAt);
+  #recordRetry(client: string, connectedAt: number): void {
+    this.#retriedOn.delete(client);
+    this.#retriedOn.set(client, connectedAt);
     if (this.#retriedOn.size <= RETRYING_CLIENTS_MAX) return;
-    this.#retriedOn.delete(this.#retriedOn.keys().next().value as string);
+    const [oldest] = this.#retriedOn;
+    if (oldest !== undefined) this.#retriedOn.delete(oldest[0]);
   }
 
   #forgetOld(): void {
