@@ -220,6 +220,9 @@ export class Presence {
     if (previous === undefined || previous.value === LEFT) return;
     if (this.#claims.table.claim(previous.owner, id) !== NONE) return;
     const member = decodeMember(connectionIdIn(id), previous.owner.nodeId, previous.value);
+    const current = this.#member(id);
+    // After a pause or a partition, a new session with the same node may repeat the claim before it is swept.
+    if (current?.nodeId === member.nodeId && personOf(current) === personOf(member)) return;
     const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
     const weight = previous.owner === this.#claims.self ? subscriptionWeight(member.info) : 0;
     this.#gracePeriods.start({ channel, member, weight }, lostAt + this.#leaveDelayMsOf(channel));
