@@ -1,5 +1,5 @@
 import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
-import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { describeThrown, FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
@@ -246,7 +246,7 @@ export class ClientRights {
     await this.#paceAnswer(requests);
     if (answer === true) return {};
     if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      return action === "subscribe" ? await this.#grantOf(answer) : {};
+      return action === "subscribe" ? await this.#grantOf(name, answer) : {};
     }
     if (answer === SKIPPED) {
       throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
@@ -297,8 +297,8 @@ export class ClientRights {
   }
 
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
-  async #grantOf(options: MemberOptions): Promise<Grant> {
-    const { clock, channels } = this.#serving;
+  async #grantOf(channel: string, options: MemberOptions): Promise<Grant> {
+    const { clock, channels, logger } = this.#serving;
     const result = await channels.infoJobs.call<Grant | { error: unknown }>(() => {
       const startedAt = clock.now();
       try {
@@ -307,8 +307,13 @@ export class ClientRights {
         return { result: { error }, cost: clock.now() - startedAt };
       }
     }, this);
-    if ("error" in result) throw result.error;
-    return result;
+    if (!("error" in result)) return result;
+    logger.error("refused a client: authorize returned an invalid info", {
+      connectionId: this.#connectionId,
+      channel,
+      reason: reasonOf(result.error),
+    });
+    throw result.error;
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

@@ -408,6 +408,16 @@ describe("new credentials", () => {
     expect(it.errors).toEqual(["cannot subscribe a client to a channel of its renewed identity"]);
   });
 
+  test("a node logs an error if a renewal ends a subscription because authorize returns an invalid info", async () => {
+    let info = "Alice";
+    await using it = await world(() => ({ info }));
+    await it.sim.settle(it.channels.subscribe("room:1"));
+    info = "x".repeat(2_000);
+    await it.sim.settle(it.channels.renewed(copyIdentity({})));
+    expect(await it.members("room:1")).toEqual([]);
+    expect(it.errors).toEqual(["refused a client: authorize returned an invalid info"]);
+  });
+
   test("a channel that exceeded the client's limit is not subscribed later, when no credentials list it", async () => {
     await using it = await world(() => true);
     await it.sim.settle(
