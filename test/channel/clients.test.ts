@@ -302,6 +302,12 @@ describe("clients without the SDK in channels", () => {
     },
   );
 
+  test("if a channel name in a URL is too long, the close reason states the limit", async () => {
+    const { code, reason } = await (await plain(a, `channel=${encodeURIComponent("部".repeat(86))}`)).closed;
+    expect(code).toBe(4001);
+    expect(reason).toContain("1 to 255 bytes");
+  });
+
   test("a channel in a URL may contain U+FFFD, even if another parameter is not UTF-8", async () => {
     decide = () => true;
     const client = await plain(a, "channel=%EF%BF%BD&other=%E9");
