@@ -2,12 +2,13 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
+import { TAGS_CHARS_MAX } from "../lib/tags.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
 import { FRAME_BYTES_MAX } from "../replica/options.ts";
 import { type ConnectionPage, DIRECTORY_PORT, type ListOptions } from "./contract.ts";
 import { charsOf } from "./details.ts";
-import { type DirectoryOptions, PAGE_CONNECTIONS_MAX, QUESTIONS_MAX, TAGS_CHARS_MAX } from "./options.ts";
+import { type DirectoryOptions, PAGE_CONNECTIONS_MAX, QUESTIONS_MAX } from "./options.ts";
 import type { OwnConnections } from "./own_connections.ts";
 import { type DirectoryFrame, encodeFrame, type ListedConnection, type ListQuery } from "./wire.ts";
 

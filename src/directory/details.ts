@@ -8,7 +8,8 @@ import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
-import { ENDPOINT_CHARS_MAX, REMOTE_ADDRESS_CHARS_MAX, TAGS_CHARS_MAX } from "./options.ts";
+import { problemOfTags, TAGS_CHARS_MAX } from "../lib/tags.ts";
+import { ENDPOINT_CHARS_MAX, REMOTE_ADDRESS_CHARS_MAX } from "./options.ts";
 
 /**
  * The maximum size of encoded connection details: up to 3 bytes per character, plus up to 6 bytes of overhead
@@ -80,21 +81,5 @@ function problemOf(fields: unknown): string | undefined {
   }
   if (userId !== null && !isConnectionId(userId)) return `userId must be null or ${CONNECTION_ID_RULE}`;
   if (typeof ownId !== "boolean") return "ownId must be true or false";
-  // Checking `typeof` is not enough, since CBOR can also encode a Date, a Map or an Error, which are objects
-  // too.
-  if (
-    typeof tags !== "object" || tags === null || Object.prototype.toString.call(tags) !== "[object Object]"
-  ) {
-    return "tags must be an object with string values";
-  }
-  let chars = 0;
-  for (const [key, tag] of Object.entries(tags)) {
-    // CBOR decoders rename the key `__proto__` to protect the object's prototype, so the tag would arrive
-    // under another name.
-    if (key === "__proto__") return "a tag cannot be named __proto__";
-    if (typeof tag !== "string") return `tag ${shown(key)} must be a string`;
-    // Adds 1 per tag, so that even an empty tag counts towards the limit.
-    chars += 1 + key.length + tag.length;
-  }
-  return chars > TAGS_CHARS_MAX ? `tags must be at most ${TAGS_CHARS_MAX} characters` : undefined;
+  return problemOfTags(tags);
 }

@@ -36,11 +36,6 @@ export const DIRECTORY_DEFAULTS: DirectoryOptions = {
 export const QUESTIONS_MAX = 10_000;
 /** The maximum number of connectionIds in the "not found" cache. */
 export const NOBODY_IDS_MAX = 10_000;
-/**
- * The maximum combined length of a connection's tag names and values, in characters. Each tag adds 1 to this
- * length.
- */
-export const TAGS_CHARS_MAX = 8_192;
 /** The maximum length of a connection's endpoint, in characters. */
 export const ENDPOINT_CHARS_MAX = 2_048;
 /** The maximum length of a connection's remote address, in characters. */

@@ -9,6 +9,7 @@ import { isLoopback } from "../lib/loopback.ts";
 import { checkObject } from "../lib/option_rules.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Random } from "../lib/random.ts";
+import { problemOfTags } from "../lib/tags.ts";
 import type { RejectionKind } from "../cluster/contract.ts";
 import type { RemoteAddress } from "./contract.ts";
 import type { Identity, RouteOptions, Serving } from "./serving.ts";
@@ -299,8 +300,8 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
   return admitted(connectionId, wished === connectionId, copy);
 }
 
-/** Validates an identity's userId and channels. Returns a description of the problem, or undefined. */
-function problemOf({ userId, channels = {} }: IdentityCopy): string | undefined {
+/** Validates an identity's userId, channels and tags. Returns a description of the problem, or undefined. */
+function problemOf({ userId, channels = {}, tags = {} }: IdentityCopy): string | undefined {
   if (userId !== undefined && !isConnectionId(userId)) {
     return `userId ${shown(userId)} must be ${CONNECTION_ID_RULE}`;
   }
@@ -312,7 +313,7 @@ function problemOf({ userId, channels = {} }: IdentityCopy): string | undefined 
   } catch (thrown) {
     return reasonOf(thrown);
   }
-  return undefined;
+  return problemOfTags(tags);
 }
 
 /**

@@ -116,6 +116,12 @@ describe("authenticate", () => {
     expect(cluster.connections.get("bob")?.details).toMatchObject({ ownId: false, tags: { tenant: "blue" } });
   });
 
+  test("a client is closed with 1011 before it is registered if `authenticate` returns invalid tags", async () => {
+    const listener = await served({ authenticate: () => ({ tags: { tenant: 42 as unknown as string } }) });
+    const client = await connect(listener, "/ws");
+    expect(await turnedAway(client)).toEqual({ code: 1011, reason: "authentication failed" });
+  });
+
   test("a client gets the connectionId that it requested with ?id= if `authenticate` returns the same id", async () => {
     const listener = await served({ authenticate: () => Promise.resolve({ connectionId: "bob" }) });
     await connect(listener, "/ws?id=bob");
