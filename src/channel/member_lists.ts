@@ -4,6 +4,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { NameMap } from "../lib/name_map.ts";
 import { PacedJobs } from "../lib/paced_jobs.ts";
 import type { Rests } from "../lib/rests.ts";
+import { isLonger } from "../lib/utf8_length.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
 import { checkChannelName, copyOf, type Member } from "./contract.ts";
@@ -34,6 +35,8 @@ const TURN_MEMBERS = 10_000;
 const WAITING_MEMBERS_MAX = 3_000_000;
 /** Sending one presence event counts as encoding this many characters. */
 const EVENT_CHARACTERS = 100;
+/** The longest list that a client can get. Deno's WebSocket client disconnects if a message exceeds 64 MiB. */
+const LIST_BYTES_MAX = 64_000_000;
 
 /**
  * Lists the members of a channel and the connections of a user. For a channel with presence, this node
@@ -114,13 +117,16 @@ export class MemberLists {
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
     const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;
-    return await this.#encodings.call(() => {
+    const list = await this.#encodings.call(() => {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
       const text = JSON.stringify(presence?.members() ?? listed);
       return { result: text, cost: text.length + events * EVENT_CHARACTERS };
     }, name);
+    if (!isLonger(list, LIST_BYTES_MAX)) return list;
+    const why = `the list exceeds ${LIST_BYTES_MAX} bytes; use a shorter info, or smaller channels`;
+    throw new FlotillaError("too-large", `cannot list the members of channel ${shown(name)}: ${why}`);
   }
 
   /**

@@ -803,6 +803,21 @@ describe("members", () => {
     expect(count).toBeLessThan(3);
   });
 
+  test("a list that is too long for a client's WebSocket is refused, and still counts against the turn's budget", async () => {
+    const clock = new SimClock();
+    // Each character takes three bytes, so the list has 66 MB.
+    const members = [{ info: "部".repeat(22_000_000) }];
+    let encoded = 0;
+    const audiences = { presenceOf: () => ({ members: () => (encoded++, members) }) };
+    const feeds = { flush: () => 0 };
+    const lists = new MemberLists(listContext(clock), audiences as never, {} as never, feeds as never);
+    const ask = () => codeOf(lists.forClient("room", {} as never, () => {}));
+    const [first, second] = [ask(), ask()];
+    expect([await first, encoded]).toEqual(["too-large", 1]);
+    await clock.advance(100);
+    expect(await second).toBe("too-large");
+  });
+
   test("if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused", async () => {
     await using it = await world();
     const { sim, a, b } = it;
