@@ -2,6 +2,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
 import { NONE } from "../lib/id_index.ts";
+import { isPlainObject } from "../lib/plain_object.ts";
 import type { Claims } from "../replica/claims.ts";
 import { checkDetails } from "./details.ts";
 import { checkConnectionId } from "./ids.ts";
@@ -71,7 +72,7 @@ export class OwnConnections {
     if (replaced !== undefined) this.#connections.delete(replaced.handle);
     // Copies the tags. Otherwise, the application could later add invalid tags to its own object, and peers
     // would refuse them.
-    const kept = Object.isFrozen(details.tags)
+    const kept = Object.isFrozen(details.tags) && isPlainObject(details.tags)
       ? details
       : { ...details, tags: Object.freeze({ ...details.tags }) };
     const connection = { connectionId, handle: ++this.#lastHandle, details: kept, outbox, provided };

@@ -69,6 +69,27 @@ describe("registering a connection", () => {
     await sim.stop();
   });
 
+  test("registerConnection() copies frozen tags if they are a class instance, which CBOR may encode as an array", async () => {
+    const sim = new SimCluster(5);
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.whole();
+    class Tags {
+      room = "1";
+      *[Symbol.iterator]() {
+        yield this.room;
+      }
+    }
+    a.cluster.registerConnection(
+      "alice",
+      { tags: Object.freeze(new Tags()) as never },
+      new FakeSink(a.clock),
+    );
+    await sim.clock.runUntil(() => b.cluster.getConnectionNodeId("alice") === "a", 5_000);
+    expect((await sim.settle(b.cluster.getConnection("alice")))?.tags).toEqual({ room: "1" });
+    expect(b.events).toEqual(["up a"]);
+    await sim.stop();
+  });
+
   test.each<[string, unknown, unknown, string]>([
     ["a path as details", "/chat", undefined, '{ endpoint: "/chat" }'],
     ["null as details", null, undefined, '{ endpoint: "/chat" }'],
