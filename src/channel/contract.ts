@@ -226,9 +226,9 @@ export function checkChannelName(name: unknown): asserts name is string {
   ) return;
   // URL parsers remove the path segments `.` and `..`, so the HTTP API could not address channels with these
   // names.
-  const rule = `its name must be 1 to ${CHANNEL_BYTES_MAX} bytes of well-formed text (except . and ..)`;
-  // The name comes last, because a close reason is cut after 123 bytes.
-  throw new FlotillaError("invalid-option", `cannot use a channel: ${rule}, not ${shown(name)}`);
+  const rule = `its name must be 1 to ${CHANNEL_BYTES_MAX} bytes of well-formed text, other than . and ..`;
+  // The name comes last, because this message may become a close reason, which is cut after 123 bytes.
+  throw new FlotillaError("invalid-option", `cannot use a channel: ${rule}; got ${shown(name)}`);
 }
 
 /**

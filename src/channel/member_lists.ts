@@ -35,7 +35,10 @@ const TURN_MEMBERS = 10_000;
 const WAITING_MEMBERS_MAX = 3_000_000;
 /** Sending one presence event counts as encoding this many characters. */
 const EVENT_CHARACTERS = 100;
-/** The longest list that a client can get. Deno's WebSocket client disconnects if a message exceeds 64 MiB. */
+/**
+ * The maximum size of a member list for a client, in bytes of JSON. Deno's WebSocket client disconnects if a
+ * message exceeds 64 MiB.
+ */
 const LIST_BYTES_MAX = 64_000_000;
 
 /**
@@ -103,7 +106,7 @@ export class MemberLists {
    * of the event loop, because their replies can add up to gigabytes.
    *
    * `checkWanted` runs before the query and before the encoding, and must throw if the client has disconnected.
-   * For `isRepeat`, see `REPEAT_COST`.
+   * For `isRepeat`, see `REPEAT_COST`. Rejects with `too-large` if the list exceeds `LIST_BYTES_MAX`.
    */
   async forClient(
     name: string,

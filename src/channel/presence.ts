@@ -221,7 +221,8 @@ export class Presence {
     if (this.#claims.table.claim(previous.owner, id) !== NONE) return;
     const member = decodeMember(connectionIdIn(id), previous.owner.nodeId, previous.value);
     const current = this.#member(id);
-    // After a pause or a partition, a new session with the same node may repeat the claim before it is swept.
+    // After a pause or a partition, a peer's new session may repeat a claim before the old claim is swept. The
+    // member is still connected, so it needs no grace period.
     if (current?.nodeId === member.nodeId && personOf(current) === personOf(member)) return;
     const lostAt = this.#lostAt.get(previous.owner) ?? this.#clock.now();
     const weight = previous.owner === this.#claims.self ? subscriptionWeight(member.info) : 0;

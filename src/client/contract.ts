@@ -289,8 +289,8 @@ export interface ClientChannel {
    * In a channel with `presence`, a disconnected user stays in the list for `leaveDelayMs`. In other channels,
    * the list omits the connections of nodes that do not answer in time.
    *
-   * The list of a large channel may have megabytes. On a slow network, it needs a higher `timeoutMs`. Above
-   * 64 MB, the call rejects with `too-large`.
+   * The list of a large channel may have megabytes. On a slow network, it needs a higher `timeoutMs`. If the
+   * list exceeds 64 MB of JSON, the call rejects with `too-large`.
    */
   members(options?: RequestOptions): Promise<Member[]>;
   on(event: "message", listener: (data: string | Bytes, info: MessageInfo) => void): Unsubscribe;

@@ -803,7 +803,7 @@ describe("members", () => {
     expect(count).toBeLessThan(3);
   });
 
-  test("a list that is too long for a client's WebSocket is refused, and still counts against the turn's budget", async () => {
+  test("a node refuses a client's member list above 64 MB, and still yields to the event loop before it encodes the next list", async () => {
     const clock = new SimClock();
     // Each character takes three bytes, so the list has 66 MB.
     const members = [{ info: "部".repeat(22_000_000) }];

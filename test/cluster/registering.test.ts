@@ -69,7 +69,7 @@ describe("registering a connection", () => {
     await sim.stop();
   });
 
-  test("registerConnection() copies frozen tags if they are a class instance, which CBOR may encode as an array", async () => {
+  test("registerConnection() copies a frozen tags object that is a class instance, because CBOR may encode it as an array", async () => {
     const sim = new SimCluster(5);
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     await sim.whole();

@@ -120,6 +120,7 @@ describe("authenticate", () => {
     const listener = await served({ authenticate: () => ({ tags: { tenant: 42 as unknown as string } }) });
     const client = await connect(listener, "/ws");
     expect(await turnedAway(client)).toEqual({ code: 1011, reason: "authentication failed" });
+    expect(cluster.connections.size).toBe(0);
   });
 
   test("a client gets the connectionId that it requested with ?id= if `authenticate` returns the same id", async () => {
