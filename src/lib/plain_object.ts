@@ -6,3 +6,8 @@ export function isPlainObject(value: unknown): value is object {
   const prototype = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
+
+/** Like `isPlainObject()`, but also accepts a class instance. Rejects built-in types such as Array, Map and Date. */
+export function isRecord(value: unknown): value is object {
+  return typeof value === "object" && Object.prototype.toString.call(value) === "[object Object]";
+}

@@ -1,4 +1,5 @@
 import { shown } from "./errors.ts";
+import { isRecord } from "./plain_object.ts";
 
 /**
  * The maximum combined length of a connection's tag names and values, in characters. Each tag adds 1 to this
@@ -8,13 +9,7 @@ export const TAGS_CHARS_MAX = 8_192;
 
 /** Returns why `tags` are invalid, or undefined if they are valid. */
 export function problemOfTags(tags: unknown): string | undefined {
-  // Checking `typeof` is not enough, since CBOR can also encode a Date, a Map or an Error, which are objects
-  // too.
-  if (
-    typeof tags !== "object" || tags === null || Object.prototype.toString.call(tags) !== "[object Object]"
-  ) {
-    return "tags must be an object with string values";
-  }
+  if (!isRecord(tags)) return "tags must be an object with string values";
   let chars = 0;
   for (const [key, tag] of Object.entries(tags)) {
     // CBOR decoders rename the key `__proto__` to protect the object's prototype, so the tag would arrive

@@ -7,7 +7,7 @@ import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import type { LogFields } from "../lib/logger.ts";
 import { isLoopback } from "../lib/loopback.ts";
 import { checkObject } from "../lib/option_rules.ts";
-import { isPlainObject } from "../lib/plain_object.ts";
+import { isPlainObject, isRecord } from "../lib/plain_object.ts";
 import type { Random } from "../lib/random.ts";
 import { problemOfTags } from "../lib/tags.ts";
 import type { RejectionKind } from "../cluster/contract.ts";
@@ -322,11 +322,6 @@ function problemOf({ userId, channels = {}, tags = {} }: IdentityCopy): string |
 function randomId(random: Random): string {
   const text = toBase64(random.bytes(RANDOM_ID_BYTES));
   return text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
-}
-
-/** Returns false for an array, and also for a Map or a promise, which would seem to list no channels. */
-function isRecord(value: unknown): value is object {
-  return Object.prototype.toString.call(value) === "[object Object]";
 }
 
 function admitted(connectionId: string, ownId: boolean, identity: IdentityCopy): Admission {
