@@ -69,7 +69,10 @@ export class ChannelList {
     return names.map((name) => ({ name: name.slice(1), members: counts.get(name) ?? 0 }));
   }
 
-  /** Scans all channels in a turn that has budget left. Rejects if the call has waited longer than `deliveryTimeoutMs`. */
+  /**
+   * Scans all channels as soon as `TURN_SCANS_MS` allows it. Rejects if the call has waited longer than
+   * `deliveryTimeoutMs`.
+   */
   #namesInTurn({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
     const { clock, options } = this.#context;
     const deadline = clock.now() + options.deliveryTimeoutMs;

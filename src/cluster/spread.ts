@@ -19,7 +19,7 @@ interface Turn {
 export class Spread {
   #targets: Turn[] = [];
 
-  /** Whether no node can take clients. */
+  /** True if no other node can take clients. */
   get isEmpty(): boolean {
     return this.#targets.length === 0;
   }

@@ -37,7 +37,7 @@ describe("ChannelList", () => {
     expect(await burst(20)).toEqual({ codes: Array(10).fill("resolved"), scansInFirstTurn: 1 });
   });
 
-  test("rejects the requests that still wait when the node stops", async () => {
+  test("rejects queued requests if the node stops", async () => {
     const { codes } = await burst(20, { stopsAfterScans: 2 });
     expect(codes).toEqual([...Array(2).fill("resolved"), ...Array(8).fill("not-running")]);
   });
