@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { describeThrown, reasonOf } from "../../src/lib/errors.ts";
+import { describeThrown, reasonOf, shown } from "../../src/lib/errors.ts";
 import { consoleLogger } from "../../src/lib/logger.ts";
 
 test("reasonOf returns a string for any thrown value, even one that cannot be converted to a string", () => {
@@ -16,6 +16,12 @@ test("reasonOf returns a string for any thrown value, even one that cannot be co
   for (const odd of [Object.create(null), throws]) {
     expect(reasonOf(odd)).toBe("object without text");
   }
+});
+
+test("shown() does not split an emoji when it shortens a value", () => {
+  // Strict JSON parsers reject a lone surrogate, so an HTTP caller could not read the error at all.
+  expect(shown(`a${"🚀".repeat(50)}`)).toBe(`"a${"🚀".repeat(37)}...`);
+  expect(shown("🚀".repeat(50))).toBe(`"${"🚀".repeat(38)}...`);
 });
 
 test("line breaks in an error's cause cannot forge lines in the default logger's output", () => {
