@@ -217,6 +217,17 @@ test("an identity whose getter throws is refused, in a handshake and in a renewa
   expect((await handshake(a, broken))().sink.closedWith?.code).toBe(1_011);
 });
 
+test("a renewal with invalid tags does not extend a client's session", async () => {
+  await using it = await world();
+  const { sim, a } = it;
+  const expiring = { userId: "eve", expiresAt: a.clock.wallTime() + 1_000 };
+  const renewing = (await handshake(a, expiring, { userId: "eve", tags: { tenant: 42 as never } }))();
+  await sim.clock.advance(600);
+  renewing.events.message(encodeRenewal({}));
+  await sim.clock.advance(600);
+  expect(renewing.sink.closedWith).toEqual({ code: 4_001, reason: "expired" });
+});
+
 test("an identity is refused if its channels are an array, a Map, a Set or a promise", async () => {
   await using it = await world();
   const news = { news: {} };
