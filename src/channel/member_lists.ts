@@ -40,6 +40,8 @@ const EVENT_CHARACTERS = 100;
  * message exceeds 64 MiB.
  */
 const LIST_BYTES_MAX = 64_000_000;
+/** How many members the node encodes before it checks the length of a client's list again. */
+const SLICE_MEMBERS = 1_000;
 
 /**
  * Lists the members of a channel and the connections of a user. For a channel with presence, this node
@@ -119,12 +121,12 @@ export class MemberLists {
     checkWanted();
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
-    const listed = presence === undefined ? await this.#listingInTurn(name) : undefined;
+    const listed = presence === undefined ? await this.#listingInTurn(name) : [];
     const list = await this.#encodings.call(() => {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
-      const text = JSON.stringify(presence?.members() ?? listed);
+      const text = encodeList(presence?.members() ?? listed);
       return { result: text, cost: text.length + events * EVENT_CHARACTERS };
     }, name);
     if (!isLonger(list, LIST_BYTES_MAX)) return list;
@@ -159,4 +161,17 @@ export class MemberLists {
     this.#listings.set(name, { current });
     return current;
   }
+}
+
+/**
+ * Returns `members` as JSON. Omits the remaining members once the text exceeds `LIST_BYTES_MAX`, because the whole
+ * list could block the event loop for seconds, or exceed the runtime's longest string.
+ */
+function encodeList(members: readonly Member[]): string {
+  let text = "";
+  for (let at = 0; at < members.length && text.length <= LIST_BYTES_MAX; at += SLICE_MEMBERS) {
+    const slice = JSON.stringify(members.slice(at, at + SLICE_MEMBERS));
+    text += (at === 0 ? "" : ",") + slice.slice(1, -1);
+  }
+  return `[${text}]`;
 }

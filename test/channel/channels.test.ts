@@ -818,6 +818,40 @@ describe("members", () => {
     expect(await second).toBe("too-large");
   });
 
+  /** Resolves with the text that a client gets for a channel that has `members`. */
+  function listForClient(members: readonly unknown[]): Promise<string> {
+    const audiences = { presenceOf: () => ({ members: () => members }) };
+    const feeds = { flush: () => 0 };
+    const lists = new MemberLists(
+      listContext(new SimClock()),
+      audiences as never,
+      {} as never,
+      feeds as never,
+    );
+    return lists.forClient("room", {} as never, () => {});
+  }
+
+  test("a node stops encoding a client's member list soon after 64 MB", async () => {
+    // The whole list would exceed the longest string that V8 allows.
+    const info = "x".repeat(1_000);
+    let encoded = 0;
+    const members = Array(600_000).fill({ toJSON: () => (encoded++, { info }) });
+    expect(await codeOf(listForClient(members))).toBe("too-large");
+    expect(encoded).toBeLessThan(65_000);
+  });
+
+  test.each([0, 1, 1_000, 1_001, 2_000])("a client's list of %i members is complete", async (length) => {
+    const members = Array.from({ length }, (_, joinedAt) => ({ joinedAt }));
+    expect(await listForClient(members)).toBe(JSON.stringify(members));
+  });
+
+  test("a client's member list may have exactly 64 MB", async () => {
+    // The brackets, commas, quotes and zeros take 2,005 bytes.
+    const list = (bytes: number) => ["x".repeat(bytes - 2_005), ...Array(999).fill(0), ""];
+    expect((await listForClient(list(64_000_000))).length).toBe(64_000_000);
+    expect(await codeOf(listForClient(list(64_000_001)))).toBe("too-large");
+  });
+
   test("if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused", async () => {
     await using it = await world();
     const { sim, a, b } = it;
