@@ -21,6 +21,7 @@ import {
 import { matcherOf } from "./pattern.ts";
 import { Presence } from "./presence.ts";
 import { Partitions } from "./partitions.ts";
+import type { StoredMember } from "./stored_member.ts";
 import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 
 /** On Node.js, a subscription takes about as long as encoding this many characters of a member list. */
@@ -41,7 +42,7 @@ export interface AudiencesContext {
 
 /** The members of one channel that has `presence` enabled. */
 export interface ChannelPresence {
-  members(): Member[];
+  members(): StoredMember[];
   /** See `Presence.countOf`. */
   count(): number;
   /** See `Presence.watchCostOf`. */

@@ -7,9 +7,10 @@ import type { Rests } from "../lib/rests.ts";
 import { isLonger } from "../lib/utf8_length.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
-import { checkChannelName, copyOf, type Member } from "./contract.ts";
+import { checkChannelName, type Member } from "./contract.ts";
 import type { Feeds } from "./feeds.ts";
 import type { MemberQueries } from "./member_queries.ts";
+import { listJson, type StoredMember, withParsedInfo } from "./stored_member.ts";
 
 /**
  * How many requests of clients the node starts per turn of the event loop. Short lists hardly count towards
@@ -40,8 +41,6 @@ const EVENT_CHARACTERS = 100;
  * message exceeds 64 MiB.
  */
 const LIST_BYTES_MAX = 64_000_000;
-/** How many members the node encodes before it checks the length of a client's list again. */
-const SLICE_MEMBERS = 1_000;
 
 /**
  * Lists the members of a channel and the connections of a user. For a channel with presence, this node
@@ -57,7 +56,9 @@ export class MemberLists {
   readonly #queries: MemberQueries;
   readonly #feeds: Feeds;
   /** For each channel, the query in flight for its member list, and the next query if one is queued. */
-  readonly #listings = new NameMap<{ readonly current: Promise<Member[]>; next?: Promise<Member[]> }>();
+  readonly #listings = new NameMap<
+    { readonly current: Promise<StoredMember[]>; next?: Promise<StoredMember[]> }
+  >();
   /** For each channel, the wait that clients share before their query: see `#listingInTurn()`. */
   readonly #turns = new NameMap<Promise<void>>();
   #waitingMembers = 0;
@@ -78,8 +79,8 @@ export class MemberLists {
   }
 
   /** See `User.connections`. */
-  ofUser(userId: string): Promise<Member[]> {
-    return this.#queries.list(userAudience(userId));
+  async ofUser(userId: string): Promise<Member[]> {
+    return (await this.#queries.list(userAudience(userId))).map(withParsedInfo);
   }
 
   /** See `Channel.members`. */
@@ -100,7 +101,7 @@ export class MemberLists {
     this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();
-    return (presence?.members() ?? listed).map(copyOf);
+    return (presence?.members() ?? listed).map(withParsedInfo);
   }
 
   /**
@@ -126,7 +127,7 @@ export class MemberLists {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
-      const text = encodeList(presence?.members() ?? listed);
+      const text = listJson(presence?.members() ?? listed, LIST_BYTES_MAX);
       return { result: text, cost: text.length + events * EVENT_CHARACTERS };
     }, name);
     if (!isLonger(list, LIST_BYTES_MAX)) return list;
@@ -139,7 +140,7 @@ export class MemberLists {
    * share the query. A query that needs no other node ends at once, so without this wait, each client would make
    * its own query and keep its own list in memory.
    */
-  async #listingInTurn(name: string): Promise<Member[]> {
+  async #listingInTurn(name: string): Promise<StoredMember[]> {
     // Separate waits would end in different turns while other channels are busy.
     const turn = this.#turns.get(name) ??
       this.#encodings.spend(0, name).finally(() => this.#turns.delete(name));
@@ -153,25 +154,12 @@ export class MemberLists {
    * share one list in memory. A query that is already in flight may miss recent changes, so new callers wait and
    * share the next query.
    */
-  #sharedListing(name: string): Promise<Member[]> {
+  #sharedListing(name: string): Promise<StoredMember[]> {
     const listing = this.#listings.get(name);
-    const again = (): Promise<Member[]> => this.#sharedListing(name);
+    const again = (): Promise<StoredMember[]> => this.#sharedListing(name);
     if (listing !== undefined) return listing.next ??= listing.current.then(again, again);
     const current = this.#queries.list(channelAudience(name)).finally(() => this.#listings.delete(name));
     this.#listings.set(name, { current });
     return current;
   }
-}
-
-/**
- * Returns `members` as JSON. Omits the remaining members once the text exceeds `LIST_BYTES_MAX`, because the whole
- * list could block the event loop for seconds, or exceed the runtime's longest string.
- */
-function encodeList(members: readonly Member[]): string {
-  let text = "";
-  for (let at = 0; at < members.length && text.length <= LIST_BYTES_MAX; at += SLICE_MEMBERS) {
-    const slice = JSON.stringify(members.slice(at, at + SLICE_MEMBERS));
-    text += (at === 0 ? "" : ",") + slice.slice(1, -1);
-  }
-  return `[${text}]`;
 }

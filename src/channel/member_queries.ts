@@ -9,6 +9,7 @@ import type { Joined } from "../router/contract.ts";
 import type { Audiences } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
 import type { Member } from "./contract.ts";
+import { type StoredMember, withTextInfo } from "./stored_member.ts";
 
 /**
  * The asking node does not know the length of a list yet. So the first page is small, which lets many short lists
@@ -90,9 +91,9 @@ export class MemberQueries {
   }
 
   /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
-  async list(audience: string): Promise<Member[]> {
+  async list(audience: string): Promise<StoredMember[]> {
     await this.#joined();
-    const members = new Map<string, Member>();
+    const members = new Map<string, StoredMember>();
     const refusals: unknown[] = [];
     let held = 0;
     const readPage = async (nodeId: string, cursor: Cursor): Promise<Cursor | null> => {
@@ -104,7 +105,7 @@ export class MemberQueries {
         const other = members.get(member.connectionId);
         // While a client moves to another node, both nodes may list its connection. The newer entry wins.
         if (other === undefined || other.joinedAt <= member.joinedAt) {
-          members.set(member.connectionId, member);
+          members.set(member.connectionId, withTextInfo(member));
         }
       }
       return page.next;

@@ -108,9 +108,9 @@ export class Presence {
    * still running. No `join` event fires when such a member reconnects, so if the list omitted the member,
    * the caller would never learn of it.
    */
-  members(channel: string): Member[] {
+  members(channel: string): StoredMember[] {
     const connected = this.#connected(channel);
-    return this.#gracePeriods.awaited(channel, connected).concat(connected).map(withParsedInfo);
+    return this.#gracePeriods.awaited(channel, connected).concat(connected);
   }
 
   /** Returns the number of a channel's connections and grace periods, which is the cost of `members()`. */

@@ -25,3 +25,23 @@ export function decodeMember(connectionId: string, nodeId: string, value: string
 export function withParsedInfo(member: StoredMember): Member {
   return { ...member, info: JSON.parse(member.info) };
 }
+
+export function withTextInfo(member: Member): StoredMember {
+  return { ...member, info: JSON.stringify(member.info) };
+}
+
+/**
+ * Returns `members` as a JSON array, without parsing any `info`. Once the text is longer than `lengthMax`, omits
+ * the remaining members, because the whole list could exceed the runtime's longest string.
+ */
+export function listJson(members: readonly StoredMember[], lengthMax: number): string {
+  const texts: string[] = [];
+  let length = 0;
+  for (const { connectionId, userId, info, nodeId, joinedAt } of members) {
+    if (length > lengthMax) break;
+    const text = `${JSON.stringify({ connectionId, userId, nodeId, joinedAt }).slice(0, -1)},"info":${info}}`;
+    texts.push(text);
+    length += text.length;
+  }
+  return `[${texts.join(",")}]`;
+}

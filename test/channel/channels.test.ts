@@ -786,7 +786,7 @@ describe("members", () => {
 
   test("clients share one query for a channel's members, even while the lists of another channel use up each turn", async () => {
     const clock = new SimClock();
-    const long = ["x".repeat(1_000_000)];
+    const long = [{ info: JSON.stringify("x".repeat(1_000_000)) }];
     const audiences = {
       presenceOf: (name: string) => name === "busy" ? { members: () => long, count: () => 1 } : undefined,
     };
@@ -806,7 +806,7 @@ describe("members", () => {
   test("a node refuses a client's member list above 64 MB, and still yields to the event loop before it encodes the next list", async () => {
     const clock = new SimClock();
     // Each character takes three bytes, so the list has 66 MB.
-    const members = [{ info: "部".repeat(22_000_000) }];
+    const members = [{ info: JSON.stringify("部".repeat(22_000_000)) }];
     let encoded = 0;
     const audiences = { presenceOf: () => ({ members: () => (encoded++, members) }) };
     const feeds = { flush: () => 0 };
@@ -818,8 +818,15 @@ describe("members", () => {
     expect(await second).toBe("too-large");
   });
 
-  /** Resolves with the text that a client gets for a channel that has `members`. */
-  function listForClient(members: readonly unknown[]): Promise<string> {
+  /** Resolves with the text that a client gets for a channel whose members have these texts as their `info`. */
+  function listForClient(infos: readonly string[]): Promise<string> {
+    const members = infos.map((info) => ({
+      connectionId: "eve",
+      userId: null,
+      info,
+      nodeId: "a",
+      joinedAt: 0,
+    }));
     const audiences = { presenceOf: () => ({ members: () => members }) };
     const feeds = { flush: () => 0 };
     const lists = new MemberLists(
@@ -831,25 +838,16 @@ describe("members", () => {
     return lists.forClient("room", {} as never, () => {});
   }
 
-  test("a node stops encoding a client's member list soon after 64 MB", async () => {
-    // The whole list would exceed the longest string that V8 allows.
-    const info = "x".repeat(1_000);
-    let encoded = 0;
-    const members = Array(600_000).fill({ toJSON: () => (encoded++, { info }) });
-    expect(await codeOf(listForClient(members))).toBe("too-large");
-    expect(encoded).toBeLessThan(65_000);
-  });
-
-  test.each([0, 1, 1_000, 1_001, 2_000])("a client's list of %i members is complete", async (length) => {
-    const members = Array.from({ length }, (_, joinedAt) => ({ joinedAt }));
-    expect(await listForClient(members)).toBe(JSON.stringify(members));
+  test("a client's member list is refused with `too-large` even if it would exceed the runtime's longest string", async () => {
+    const infos = Array(3_000).fill(JSON.stringify("x".repeat(1_000_000)));
+    expect(await codeOf(listForClient(infos))).toBe("too-large");
   });
 
   test("a client's member list may have exactly 64 MB", async () => {
-    // The brackets, commas, quotes and zeros take 2,005 bytes.
-    const list = (bytes: number) => ["x".repeat(bytes - 2_005), ...Array(999).fill(0), ""];
-    expect((await listForClient(list(64_000_000))).length).toBe(64_000_000);
-    expect(await codeOf(listForClient(list(64_000_001)))).toBe("too-large");
+    const shortest = await listForClient(['""', "null"]);
+    const list = (bytes: number) => listForClient([`"${"x".repeat(bytes - shortest.length)}"`, "null"]);
+    expect((await list(64_000_000)).length).toBe(64_000_000);
+    expect(await codeOf(list(64_000_001))).toBe("too-large");
   });
 
   test("if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused", async () => {

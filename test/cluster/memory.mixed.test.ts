@@ -1,4 +1,4 @@
-/** Tests that a node frees memory. Each test runs a program that can call `gc()`. */
+/** Tests that a node frees memory. Each test runs a program that can call `gc()`, or has a small heap. */
 import { expect, test } from "bun:test";
 import { startChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
@@ -23,6 +23,17 @@ test(
     await using child = startWithGc("info_memory.ts");
     const [, connected, disconnected] = await child.waitFor(/(-?\d+) bytes while connected, (-?\d+) in/);
     expect(Math.max(Number(connected), Number(disconnected))).toBeLessThan(12_000);
+  },
+  30_000,
+);
+
+test(
+  "a node does not parse all members' info to send a list to a client, with or without presence",
+  async () => {
+    const [command, args] = commandFor("node", `${ROOT}/test/cluster/list_memory.ts`);
+    await using child = startChild(command, ["--max-old-space-size=128", ...args]);
+    expect((await child.waitFor(/room: (\d+) members/))[1]).toBe("10000");
+    expect((await child.waitFor(/news: (\d+) members/))[1]).toBe("10000");
   },
   30_000,
 );

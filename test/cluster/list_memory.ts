@@ -1,0 +1,22 @@
+/**
+ * Encodes a client's member lists, whose `info` would take 200 MB if it were parsed. Run by `memory.mixed.test.ts`,
+ * with a smaller heap than that.
+ */
+import process from "node:process";
+import { SimCluster } from "../support/sim_cluster.ts";
+
+const MEMBERS = 10_000;
+
+const sim = new SimCluster(3);
+const node = await sim.node("a", { channels: { room: { presence: true } } });
+const { cluster } = node;
+const ids = Array.from({ length: MEMBERS }, (_, index) => `${index}`);
+for (const id of ids) node.connect(id);
+const sink = node.connect("eve");
+const info = Array(340).fill({});
+for (const name of ["room", "news"]) {
+  await sim.settle(Promise.all(ids.map((id) => cluster.channel(name).add(id, { info }))));
+  const list = await sim.settle(cluster.serving.channels.membersJson("eve", sink, name, () => {}));
+  process.stdout.write(`${name}: ${list.match(/"connectionId"/g)?.length} members\n`);
+}
+await sim.stop();
