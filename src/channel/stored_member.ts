@@ -7,6 +7,8 @@ export interface StoredMember extends Member {
 
 /** Matches the userId and `joinedAt` at the start of an encoded member. */
 const HEAD = /^\[(null|"(?:[^"\\]|\\.)*"),([^,]+),/;
+/** `listJson()` joins this many members at a time, because many short strings take more memory than one long string. */
+const SLICE_MEMBERS = 1_000;
 
 /** Returns a member's value in the replicated table: a JSON array of the userId, `joinedAt` and `info`. */
 export function encodeMember(
@@ -35,13 +37,15 @@ export function withTextInfo(member: Member): StoredMember {
  * the remaining members, because the whole list could exceed the runtime's longest string.
  */
 export function listJson(members: readonly StoredMember[], lengthMax: number): string {
-  const texts: string[] = [];
-  let length = 0;
-  for (const { connectionId, userId, info, nodeId, joinedAt } of members) {
-    if (length > lengthMax) break;
-    const text = `${JSON.stringify({ connectionId, userId, nodeId, joinedAt }).slice(0, -1)},"info":${info}}`;
-    texts.push(text);
-    length += text.length;
+  const slices: string[] = [];
+  for (let at = 0, length = 0; at < members.length && length <= lengthMax; at += SLICE_MEMBERS) {
+    const slice = members.slice(at, at + SLICE_MEMBERS).map(memberJson).join(",");
+    slices.push(slice);
+    length += slice.length;
   }
-  return `[${texts.join(",")}]`;
+  return `[${slices.join(",")}]`;
+}
+
+function memberJson({ connectionId, userId, info, nodeId, joinedAt }: StoredMember): string {
+  return `${JSON.stringify({ connectionId, userId, nodeId, joinedAt }).slice(0, -1)},"info":${info}}`;
 }

@@ -3,6 +3,7 @@ import { type ClusterOptions, silentLogger } from "../../mod.ts";
 import { Attendance } from "../../src/channel/attendance.ts";
 import { MemberLists } from "../../src/channel/member_lists.ts";
 import { MemberQueries, type PageQuery } from "../../src/channel/member_queries.ts";
+import { type StoredMember, withParsedInfo } from "../../src/channel/stored_member.ts";
 import { decodeToClient, encodeReply, KIND, type Member } from "../../src/client_protocol.ts";
 import { QUESTIONS_MAX } from "../../src/directory/options.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
@@ -818,15 +819,8 @@ describe("members", () => {
     expect(await second).toBe("too-large");
   });
 
-  /** Resolves with the text that a client gets for a channel whose members have these texts as their `info`. */
-  function listForClient(infos: readonly string[]): Promise<string> {
-    const members = infos.map((info) => ({
-      connectionId: "eve",
-      userId: null,
-      info,
-      nodeId: "a",
-      joinedAt: 0,
-    }));
+  /** Resolves with the text that a client gets for a channel that has `members`. */
+  function listForClient(members: readonly StoredMember[]): Promise<string> {
     const audiences = { presenceOf: () => ({ members: () => members }) };
     const feeds = { flush: () => 0 };
     const lists = new MemberLists(
@@ -838,16 +832,26 @@ describe("members", () => {
     return lists.forClient("room", {} as never, () => {});
   }
 
+  function memberWith(info: unknown): StoredMember {
+    return { connectionId: "eve", userId: null, info: JSON.stringify(info), nodeId: "a", joinedAt: 0 };
+  }
+
+  test.each([0, 1_000, 1_001])("a client's list of %i members is complete", async (length) => {
+    const members = Array.from({ length }, (_, at) => memberWith({ at }));
+    expect(JSON.parse(await listForClient(members))).toEqual(members.map(withParsedInfo));
+  });
+
   test("a client's member list is refused with `too-large` even if it would exceed the runtime's longest string", async () => {
-    const infos = Array(3_000).fill(JSON.stringify("x".repeat(1_000_000)));
-    expect(await codeOf(listForClient(infos))).toBe("too-large");
+    const members = Array(2_200_000).fill(memberWith("x".repeat(1_000)));
+    expect(await codeOf(listForClient(members))).toBe("too-large");
   });
 
   test("a client's member list may have exactly 64 MB", async () => {
-    const shortest = await listForClient(['""', "null"]);
-    const list = (bytes: number) => listForClient([`"${"x".repeat(bytes - shortest.length)}"`, "null"]);
-    expect((await list(64_000_000)).length).toBe(64_000_000);
-    expect(await codeOf(list(64_000_001))).toBe("too-large");
+    // The long member is in the first of two slices.
+    const list = (info: string) => listForClient([memberWith(info), ...Array(1_000).fill(memberWith(null))]);
+    const longest = "x".repeat(64_000_000 - (await list("")).length);
+    expect((await list(longest)).length).toBe(64_000_000);
+    expect(await codeOf(list(`${longest}x`))).toBe("too-large");
   });
 
   test("if queries for members arrive faster than a node answers, those that have waited for ten seconds are refused", async () => {

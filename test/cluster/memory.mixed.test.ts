@@ -9,6 +9,11 @@ function startWithGc(file: string, runtime: "node" | "deno" = "node"): ReturnTyp
   return startChild(command, ["--expose-gc", ...args]);
 }
 
+function startWithHeap(file: string, megabytes: number): ReturnType<typeof startChild> {
+  const [command, args] = commandFor("node", `${ROOT}/test/cluster/${file}`);
+  return startChild(command, [`--max-old-space-size=${megabytes}`, ...args]);
+}
+
 test("a node frees the long replies that it cannot send to a client that never reads", async () => {
   await using child = startWithGc("reply_memory.ts");
   const [, kept] = await child.waitFor(/(\d+) replies/);
@@ -30,13 +35,17 @@ test(
 test(
   "a node does not parse all members' info to send a list to a client, with or without presence",
   async () => {
-    const [command, args] = commandFor("node", `${ROOT}/test/cluster/list_memory.ts`);
-    await using child = startChild(command, ["--max-old-space-size=128", ...args]);
+    await using child = startWithHeap("list_memory.ts", 128);
     expect((await child.waitFor(/room: (\d+) members/))[1]).toBe("10000");
     expect((await child.waitFor(/news: (\d+) members/))[1]).toBe("10000");
   },
   30_000,
 );
+
+test("a member list of 42 MB with short infos is encoded within a heap of 100 MB", async () => {
+  await using child = startWithHeap("short_info_memory.ts", 100);
+  expect((await child.waitFor(/(\d+) characters/))[1]).toBe("42000001");
+}, 30_000);
 
 test("the reply cache stays within 32 MiB during a burst of concurrent requests", async () => {
   await using child = startWithGc("reply_cache_memory.ts");
