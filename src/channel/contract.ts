@@ -194,9 +194,11 @@ export interface User {
    * connected to that node, so call again.
    *
    * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
-   * reconnecting SDK client retries a refused handshake unless the code is 4001. The call waits at most 500 ms
-   * for nodes that are known to have no connections of the user. A slow node may therefore also close a
-   * connection that the user opens after the call has resolved.
+   * reconnecting SDK client retries a refused handshake unless the code is 4001. If the client was redirected to
+   * a URL that is not in its own list, it retries even after 4001, so check a ban in `authenticate`.
+   *
+   * The call waits at most 500 ms for nodes that are known to have no connections of the user. A slow node may
+   * therefore also close a connection that the user opens after the call has resolved.
    *
    * A burst of calls is not spread over time, so await a few hundred calls at a time. With ten nodes, 10,000 calls
    * at once can block this node for seconds: if the users are connected, or if there is an `await` between the calls.
