@@ -194,8 +194,9 @@ export interface User {
    * connected to that node, so call again.
    *
    * Also refuses the user's handshakes that are in progress, with the same code. They are not counted. A
-   * reconnecting SDK client retries a refused handshake unless the code is 4001. If the client was redirected to
-   * a URL that is not in its own list, it retries even after 4001, so check a ban in `authenticate`.
+   * reconnecting SDK client retries a refused handshake unless the code is 4001. After a redirect to an origin
+   * that was not passed to `connect()`, the client retries even after 4001. To ban a user, also refuse the user
+   * in `authenticate`.
    *
    * The call waits at most 500 ms for nodes that are known to have no connections of the user. A slow node may
    * therefore also close a connection that the user opens after the call has resolved.
@@ -231,14 +232,6 @@ export function checkChannelName(name: unknown): asserts name is string {
   const rule = `its name must be 1 to ${CHANNEL_BYTES_MAX} bytes of well-formed text, other than . and ..`;
   // The name comes last, because this message may become a close reason, which is cut after 123 bytes.
   throw new FlotillaError("invalid-option", `cannot use a channel: ${rule}; got ${shown(name)}`);
-}
-
-/**
- * Returns a copy of a member for the application, which may change it. The node keeps the original, and may send
- * it to clients. `structuredClone` would take several times as long.
- */
-export function copyOf(member: Member): Member {
-  return { ...member, info: JSON.parse(JSON.stringify(member.info)) };
 }
 
 /** Returns the JSON text of a member's `info`, or undefined if there is none. */

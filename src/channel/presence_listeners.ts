@@ -2,7 +2,7 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import { NameMap } from "../lib/name_map.ts";
 import type { ChannelPresence } from "./audiences.ts";
-import { copyOf, type Member } from "./contract.ts";
+import type { Member } from "./contract.ts";
 
 type PresenceEvent = "join" | "leave";
 type Listener = (event: PresenceEvent, member: Member) => void;
@@ -56,4 +56,12 @@ export class PresenceListeners {
       this.#groups.delete(name);
     };
   }
+}
+
+/**
+ * Returns a copy of a member for the application, which may change it. The node keeps the original, and may send
+ * it to clients. `structuredClone` would take several times as long.
+ */
+function copyOf(member: Member): Member {
+  return { ...member, info: JSON.parse(JSON.stringify(member.info)) };
 }

@@ -33,8 +33,8 @@ export function withTextInfo(member: Member): StoredMember {
 }
 
 /**
- * Returns `members` as a JSON array, without parsing any `info`. Once the text is longer than `lengthMax`, omits
- * the remaining members, because the whole list could exceed the runtime's longest string.
+ * Returns `members` as a JSON array, without parsing any `info`. A result longer than `lengthMax` may be
+ * incomplete, so the caller must discard it. The whole list could exceed the runtime's maximum string length.
  */
 export function listJson(members: readonly StoredMember[], lengthMax: number): string {
   const slices: string[] = [];
@@ -47,5 +47,6 @@ export function listJson(members: readonly StoredMember[], lengthMax: number): s
 }
 
 function memberJson({ connectionId, userId, info, nodeId, joinedAt }: StoredMember): string {
+  // Inserts `info`, which is already JSON text, before the closing brace.
   return `${JSON.stringify({ connectionId, userId, nodeId, joinedAt }).slice(0, -1)},"info":${info}}`;
 }

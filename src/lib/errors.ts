@@ -122,7 +122,7 @@ export function shown(value: unknown): string {
   // Ignores the object's own `toString`: in an object from another process, it may not be a function.
   const plain = typeof value === "object" && value !== null ? Object.prototype.toString.call(value) : value;
   const text = typeof plain === "string" && plain === value ? JSON.stringify(plain) : String(plain);
-  // Drops the first half of a surrogate pair that the cut splits, because strict JSON parsers reject it.
+  // The cut may split a surrogate pair. Drops the remaining half, because strict JSON parsers reject it.
   return text.length <= 80 ? text : `${text.slice(0, 77).replace(/[\ud800-\udbff]$/, "")}...`;
 }
 

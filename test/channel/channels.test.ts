@@ -846,7 +846,7 @@ describe("members", () => {
     expect(await codeOf(listForClient(members))).toBe("too-large");
   });
 
-  test("a client's member list may have exactly 64 MB", async () => {
+  test("a client's member list of exactly 64 MB is sent, and one more byte is refused", async () => {
     // The long member is in the first of two slices.
     const list = (info: string) => listForClient([memberWith(info), ...Array(1_000).fill(memberWith(null))]);
     const longest = "x".repeat(64_000_000 - (await list("")).length);

@@ -1,4 +1,4 @@
-/** Tests that a node frees memory. Each test runs a program that can call `gc()`, or has a small heap. */
+/** Tests a node's memory use. Each test runs a program that either can call `gc()` or has a small heap. */
 import { expect, test } from "bun:test";
 import { startChild } from "../support/child.ts";
 import { commandFor, ROOT } from "../support/runtimes.ts";
@@ -33,7 +33,7 @@ test(
 );
 
 test(
-  "a node does not parse all members' info to send a list to a client, with or without presence",
+  "a node keeps the members' info as text while it builds a client's list, with or without presence",
   async () => {
     await using child = startWithHeap("list_memory.ts", 128);
     expect((await child.waitFor(/room: (\d+) members/))[1]).toBe("10000");
@@ -42,7 +42,7 @@ test(
   30_000,
 );
 
-test("a member list of 42 MB with short infos is encoded within a heap of 100 MB", async () => {
+test("a member list of 42 MB with short `info` values is encoded within a heap of 100 MB", async () => {
   await using child = startWithHeap("short_info_memory.ts", 100);
   expect((await child.waitFor(/(\d+) characters/))[1]).toBe("42000001");
 }, 30_000);

@@ -1,4 +1,4 @@
-/** Encodes a list of 500,000 short members, which has 42 MB. Run by `memory.mixed.test.ts`, with a small heap. */
+/** Encodes a 42 MB list of 500,000 members. Run by `memory.mixed.test.ts`, with a small heap. */
 import process from "node:process";
 import { listJson } from "../../src/channel/stored_member.ts";
 
