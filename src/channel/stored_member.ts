@@ -34,7 +34,8 @@ export function withTextInfo(member: Member): StoredMember {
 
 /**
  * Returns `members` as a JSON array, without parsing any `info`. A result longer than `lengthMax` may be
- * incomplete, so the caller must discard it. The whole list could exceed the runtime's maximum string length.
+ * incomplete, so the caller must discard it. Encoding stops early because the whole list could exceed the
+ * runtime's maximum string length.
  */
 export function listJson(members: readonly StoredMember[], lengthMax: number): string {
   const slices: string[] = [];

@@ -71,7 +71,8 @@ export class OwnConnections {
     const replaced = this.get(connectionId);
     if (replaced !== undefined) this.#connections.delete(replaced.handle);
     // Copies the tags. Otherwise, the application could later add invalid tags to its own object, and peers
-    // would refuse them. Also copies a frozen class instance, because CBOR encodes an iterable one as an array.
+    // would refuse them. A class instance is copied even if it is frozen: if it is iterable, CBOR would encode it
+    // as an array.
     const kept = Object.isFrozen(details.tags) && isPlainObject(details.tags)
       ? details
       : { ...details, tags: Object.freeze({ ...details.tags }) };

@@ -819,7 +819,7 @@ describe("members", () => {
     expect(await second).toBe("too-large");
   });
 
-  /** Resolves with the text that a client gets for a channel that has `members`. */
+  /** Resolves with the JSON list that a node sends to a client for the given members. */
   function listForClient(members: readonly StoredMember[]): Promise<string> {
     const audiences = { presenceOf: () => ({ members: () => members }) };
     const feeds = { flush: () => 0 };
@@ -847,7 +847,8 @@ describe("members", () => {
   });
 
   test("a client's member list of exactly 64 MB is sent, and one more byte is refused", async () => {
-    // The long member is in the first of two slices.
+    // `listJson()` encodes 1,000 members at a time. It must not stop early after the first 1,000, which nearly fill
+    // the list.
     const list = (info: string) => listForClient([memberWith(info), ...Array(1_000).fill(memberWith(null))]);
     const longest = "x".repeat(64_000_000 - (await list("")).length);
     expect((await list(longest)).length).toBe(64_000_000);
