@@ -14,7 +14,6 @@ import {
   type ChannelOptions,
   type ChannelsOptions,
   LEAVE_DELAY_MS_DEFAULT,
-  type Member,
   MEMBERS_PORT,
   SUBSCRIPTIONS_PORT,
 } from "./contract.ts";
@@ -47,7 +46,7 @@ export interface ChannelPresence {
   count(): number;
   /** See `Presence.watchCostOf`. */
   watchCost(): number;
-  watch(listener: (event: "join" | "leave", member: Member) => void): Unsubscribe;
+  watch(listener: (event: "join" | "leave", member: StoredMember) => void): Unsubscribe;
 }
 
 /**

@@ -295,7 +295,7 @@ export class Channels {
       publish: (data, options) => this.publish(name, data, options),
       add: (connectionId, options) => this.#pauses.after(this.#add(name, connectionId, options)),
       remove: (connectionId) => this.#pauses.after(this.#remove(name, connectionId)),
-      members: () => this.members(name),
+      members: () => this.#memberLists.ofChannel(name),
       on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
     };
   }
@@ -314,9 +314,9 @@ export class Channels {
     };
   }
 
-  /** See `Channel.members`. */
-  members(name: string): Promise<Member[]> {
-    return this.#memberLists.ofChannel(name);
+  /** Resolves with a channel's members as JSON text for the HTTP API. */
+  membersForHttp(name: string): Promise<string> {
+    return this.#memberLists.forHttp(name);
   }
 
   /** Resolves with a channel's members as JSON text for a client. See `MemberLists.forClient`. */

@@ -84,7 +84,17 @@ export class MemberLists {
   }
 
   /** See `Channel.members`. */
-  async ofChannel(name: string): Promise<Member[]> {
+  ofChannel(name: string): Promise<Member[]> {
+    return this.#copyInTurn(name, (members) => members.map(withParsedInfo));
+  }
+
+  /** Like `ofChannel()`, but resolves with JSON text. */
+  forHttp(name: string): Promise<string> {
+    return this.#copyInTurn(name, (members) => listJson(members, Infinity));
+  }
+
+  /** Resolves with the result of `copy`. Concurrent calls are spread over many turns of the event loop. */
+  async #copyInTurn<List>(name: string, copy: (members: readonly StoredMember[]) => List): Promise<List> {
     checkChannelName(name);
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
@@ -101,7 +111,7 @@ export class MemberLists {
     this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();
-    return (presence?.members() ?? listed).map(withParsedInfo);
+    return copy(presence?.members() ?? listed);
   }
 
   /**

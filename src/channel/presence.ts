@@ -9,7 +9,7 @@ import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
 import type { Member } from "./contract.ts";
 import { GracePeriods } from "./grace_periods.ts";
-import { decodeMember, encodeMember, type StoredMember, withParsedInfo } from "./stored_member.ts";
+import { decodeMember, encodeMember, type StoredMember } from "./stored_member.ts";
 import { type Subscription, subscriptionWeight } from "./subscriptions.ts";
 
 /**
@@ -26,7 +26,7 @@ const LEFT = "left";
 const UNWATCHED_MS_PER_MEMBER = 10;
 const UNWATCHED_MS_MAX = 10_000;
 
-type PresenceListener = (event: "join" | "leave", member: Member) => void;
+type PresenceListener = (event: "join" | "leave", member: StoredMember) => void;
 
 interface Watch {
   readonly attendance: Attendance;
@@ -144,12 +144,9 @@ export class Presence {
     if (watch === undefined) {
       const listeners = new Set<PresenceListener>();
       const hasGracePeriod = (member: StoredMember): boolean => this.#gracePeriods.has(channel, member);
-      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, stored) => {
-        if (event === "leave") this.#earlyLeaves?.add(personIn(channel, stored));
-        let member: Member | undefined;
-        for (const each of listeners) {
-          this.#claims.guard(event, () => each(event, member ??= withParsedInfo(stored)));
-        }
+      const attendance = new Attendance(this.#connected(channel), hasGracePeriod, (event, member) => {
+        if (event === "leave") this.#earlyLeaves?.add(personIn(channel, member));
+        for (const each of listeners) this.#claims.guard(event, () => each(event, member));
       });
       this.#watches.set(channel, watch = { attendance, listeners });
     }

@@ -3,9 +3,10 @@ import type { Logger } from "../lib/logger.ts";
 import { NameMap } from "../lib/name_map.ts";
 import type { ChannelPresence } from "./audiences.ts";
 import type { Member } from "./contract.ts";
+import { type StoredMember, withParsedInfo } from "./stored_member.ts";
 
 type PresenceEvent = "join" | "leave";
-type Listener = (event: PresenceEvent, member: Member) => void;
+type Listener = (event: PresenceEvent, member: StoredMember) => void;
 
 interface Group {
   readonly listeners: Set<Listener>;
@@ -34,9 +35,10 @@ export class PresenceListeners {
     call: (member: Member) => void,
   ): Unsubscribe {
     // Calls the listener through an `Emitter`, which logs its exceptions and rejected promises.
-    const events = new Emitter<Record<PresenceEvent, Member>>(this.#logger);
-    const off = events.on(event, call);
-    const listener: Listener = (kind, member) => void (kind === event && events.emit(event, copyOf(member)));
+    const events = new Emitter<Record<PresenceEvent, StoredMember>>(this.#logger);
+    // Each listener gets its own copy of the member, because the application may change it.
+    const off = events.on(event, (member) => call(withParsedInfo(member)));
+    const listener: Listener = (kind, member) => void (kind === event && events.emit(event, member));
     const group: Group = this.#groups.get(name) ?? {
       listeners: new Set(),
       copy: undefined,
@@ -56,12 +58,4 @@ export class PresenceListeners {
       this.#groups.delete(name);
     };
   }
-}
-
-/**
- * Returns a copy of a member for the application, which may change it. The node keeps the original, and may send
- * it to clients. `structuredClone` would take several times as long.
- */
-function copyOf(member: Member): Member {
-  return { ...member, info: JSON.parse(JSON.stringify(member.info)) };
 }

@@ -100,6 +100,7 @@ export interface Serving {
     | "revoke"
     | "publish"
     | "membersJson"
+    | "membersForHttp"
     | "list"
     | "recentCloses"
     | "connectionChannelsMax"

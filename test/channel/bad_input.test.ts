@@ -5,6 +5,7 @@ import { type ChannelAccess, type ClusterOptions, connect, serve, silentLogger }
 import { infoOf } from "../../src/channel/contract.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
 import { MemberQueries } from "../../src/channel/member_queries.ts";
+import type { StoredMember } from "../../src/channel/stored_member.ts";
 import {
   decodeRenewal,
   decodeToClient,
@@ -1756,12 +1757,12 @@ function unlimitedOutbox(clock: SimClock, send: Outbox["send"]): Outbox {
 
 /** A fake `ChannelPresence`. `emit` calls the listener that was passed to `watch`. */
 function fakePresence() {
-  let listener: (event: "join", member: Member) => void = () => {};
+  let listener: (event: "join", member: StoredMember) => void = () => {};
   const watch = (given: typeof listener) => {
     listener = given;
     return () => {};
   };
-  return { watch, emit: (event: "join", member: Member): void => listener(event, member) };
+  return { watch, emit: (event: "join", member: StoredMember): void => listener(event, member) };
 }
 
 test("a watcher that falls megabytes behind a channel's presence events skips them, and gets a `missed` frame", async () => {
@@ -1777,7 +1778,7 @@ test("a watcher that falls megabytes behind a channel's presence events skips th
   const burst = async (count: number): Promise<string[]> => {
     const ids = Array.from({ length: count }, (_, index) => `${index}`);
     for (const connectionId of ids) {
-      emit("join", { connectionId, userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 });
+      emit("join", { connectionId, userId: null, info: `"${"x".repeat(1_000)}"`, nodeId: "a", joinedAt: 0 });
     }
     await clock.advance(1);
     return ids;
@@ -1794,13 +1795,19 @@ test("the waiting presence events of all channels share one limit, and a watcher
   const received: string[] = [];
   const feeds = new Feeds(new Rests(clock), { used: 0, bytesMax: 1 });
   const outbox = unlimitedOutbox(clock, (bytes) => void received.push(decodeToClient(bytes as Bytes).kind));
-  const listeners: ((event: "join", member: Member) => void)[] = [];
+  const listeners: ((event: "join", member: StoredMember) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
     listeners.push(listener);
     return () => {};
   };
   for (let room = 0; room < 10; room++) feeds.add(`${room}`, { watch }, outbox);
-  const member = { connectionId: "x", userId: null, info: "x".repeat(1_000), nodeId: "a", joinedAt: 0 };
+  const member = {
+    connectionId: "x",
+    userId: null,
+    info: `"${"x".repeat(1_000)}"`,
+    nodeId: "a",
+    joinedAt: 0,
+  };
   for (let count = 0; count < 2_000; count++) for (const emit of listeners) emit("join", member);
   await clock.advance(1);
   expect(received.length).toBeLessThan(13_000);
@@ -1815,7 +1822,7 @@ test("a node rests after writing presence events to thousands of sockets, so tha
   for (let count = 0; count < 30_000; count++) {
     feeds.add("room", { watch }, unlimitedOutbox(clock, () => void sentAt.add(Math.round(clock.now()))));
   }
-  emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
+  emit("join", { connectionId: "x", userId: null, info: "null", nodeId: "a", joinedAt: 0 });
   await clock.advance(100);
   expect([...sentAt]).toEqual([0, 25, 50]);
 });
@@ -1835,7 +1842,7 @@ test("a node rests after sending a long backlog of presence events to a few sock
   };
   for (let count = 0; count < 30; count++) feeds.add("room", { watch }, unlimitedOutbox(clock, send));
   for (let count = 0; count < 1_000; count++) {
-    emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
+    emit("join", { connectionId: "x", userId: null, info: "null", nodeId: "a", joinedAt: 0 });
   }
   await clock.advance(100);
   expect([...sentAt]).toEqual([0, 10, 20]);
@@ -1856,7 +1863,7 @@ test("the presence events of a quiet channel do not wait for the backlog of a bu
     for (let count = 0; count < 1_000; count++) {
       feeds.add(name, { watch }, unlimitedOutbox(clock, () => void frames[name]++));
     }
-    return () => emit("join", { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 });
+    return () => emit("join", { connectionId: "x", userId: null, info: "null", nodeId: "a", joinedAt: 0 });
   };
   const [joinBusy, joinQuiet] = [watched("busy"), watched("quiet")];
   const turn = async (): Promise<void> => {
@@ -1877,7 +1884,7 @@ test("the presence events of a quiet channel do not wait for all paused watchers
   const clock = new SimClock();
   const memory = { used: Infinity, bytesMax: 2 ** 30 };
   const feeds = new Feeds(withoutRests(clock), memory);
-  const listeners: ((event: "join", member: Member) => void)[] = [];
+  const listeners: ((event: "join", member: StoredMember) => void)[] = [];
   const watch = (listener: (typeof listeners)[number]) => {
     listeners.push(listener);
     return () => {};
@@ -1888,7 +1895,7 @@ test("the presence events of a quiet channel do not wait for all paused watchers
     feeds.add("busy", { watch }, unlimitedOutbox(clock, (_data, _bytes, done) => void unsent.push(done)));
   }
   feeds.add("quiet", { watch }, unlimitedOutbox(clock, () => void (sentBeforeQuiet = unsent.length)));
-  const member = { connectionId: "x", userId: null, info: null, nodeId: "a", joinedAt: 0 };
+  const member = { connectionId: "x", userId: null, info: "null", nodeId: "a", joinedAt: 0 };
   for (let count = 0; count < 200; count++) listeners[0]?.("join", member);
   await clock.advance(1);
   memory.used = 0;

@@ -33,14 +33,19 @@ test(
 );
 
 test(
-  "a node keeps the members' info as text while it builds a client's list, with or without presence",
+  "a node keeps the members' info as text while it builds a list for a client or for HTTP, with or without presence",
   async () => {
     await using child = startWithHeap("list_memory.ts", 128);
-    expect((await child.waitFor(/room: (\d+) members/))[1]).toBe("10000");
-    expect((await child.waitFor(/news: (\d+) members/))[1]).toBe("10000");
+    expect((await child.waitFor(/room: (.*HTTP)/))[1]).toBe("10000 for a client, 10000 over HTTP");
+    expect((await child.waitFor(/news: (.*HTTP)/))[1]).toBe("10000 for a client, 10000 over HTTP");
   },
   30_000,
 );
+
+test("a node keeps the members' info as text until it calls a `leave` listener", async () => {
+  await using child = startWithHeap("leave_memory.ts", 128);
+  expect((await child.waitFor(/(\d+) members left/))[1]).toBe("10000");
+}, 30_000);
 
 test("a member list of 42 MB with short `info` values is encoded within a heap of 100 MB", async () => {
   await using child = startWithHeap("short_info_memory.ts", 100);

@@ -142,6 +142,7 @@ export class FakeCluster implements ServedCluster {
         revoke: withoutChannels,
         publish: withoutChannels,
         membersJson: withoutChannels,
+        membersForHttp: withoutChannels,
         list: withoutChannels,
         recentCloses: new RecentCloses(),
         connectionChannelsMax: CHANNELS_DEFAULTS.connectionChannelsMax,
