@@ -38,7 +38,6 @@ import {
   type User,
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
-import { InfoJobs } from "./info_jobs.ts";
 import { MemberLists } from "./member_lists.ts";
 import { MemberQueries, type PageQuery } from "./member_queries.ts";
 import { type MessageListener, MessageListeners } from "./message_listeners.ts";
@@ -60,6 +59,8 @@ const TURN_LEAVES = 10_000;
 const TURN_JOINS = 10_000;
 /** How long the node may spend on the answers of `authorize` in one turn of the event loop. */
 const TURN_ANSWERS_MS = 10;
+/** How long the node may spend on checking `info` in one turn. Refusing 60,000 properties takes about 14 ms. */
+const TURN_INFO_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
@@ -113,7 +114,7 @@ export class Channels {
   /** Paces the answers and timeouts of `authorize`. */
   readonly answerJobs: PacedJobs;
   /** Paces the checks of `info`. They have their own queue, so that invalid `info` does not delay other answers. */
-  readonly infoJobs: InfoJobs;
+  readonly infoJobs: PacedJobs;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -158,7 +159,7 @@ export class Channels {
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.authorizeCalls = new PacedCalls(clock, Infinity);
     this.answerJobs = new PacedJobs(clock, TURN_ANSWERS_MS);
-    this.infoJobs = new InfoJobs(clock);
+    this.infoJobs = new PacedJobs(clock, TURN_INFO_MS);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);

@@ -298,9 +298,15 @@ export class ClientRights {
 
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
   async #grantOf(channel: string, options: MemberOptions): Promise<Grant> {
-    const { channels, logger } = this.#serving;
-    const encode = (): Grant => this.#hasEnded ? {} : { info: infoOf(options) };
-    const result = await channels.infoJobs.check(encode, ANSWER_MS, this);
+    const { clock, channels, logger } = this.#serving;
+    const result = await channels.infoJobs.call<Grant | { error: unknown }>(() => {
+      const startedAt = clock.now();
+      try {
+        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: ANSWER_MS };
+      } catch (error) {
+        return { result: { error }, cost: clock.now() - startedAt };
+      }
+    }, this);
     if (!("error" in result)) return result;
     logger.error("refused a client: authorize returned an invalid info", {
       connectionId: this.#connectionId,

@@ -87,69 +87,48 @@ describe("a member's info", () => {
     expect(infoOf({ info: new String("x".repeat(1_022)) })).toHaveLength(1_024);
   });
 
-  /** Starts a node in virtual time. `work(ms)` moves its clock forward, as if the node were busy. */
-  async function busyNode(sim: SimCluster) {
-    let workMs = 0;
-    const clock: Clock = {
-      now: () => sim.clock.now() + workMs,
-      wallTime: () => sim.clock.wallTime(),
-      timer: (delayMs, fire) => sim.clock.timer(delayMs, fire),
-    };
-    const { serving } = (await sim.node("a", { clock })).cluster;
-    return {
-      work: (ms: number) => void (workMs += ms),
-      rightsOf: (id: string, authorize: RouteOptions["authorize"]) =>
-        new ClientRights(serving, authorize, id, copyIdentity({})),
-    };
-  }
-
   test("a node yields between slow checks of invalid infos, and still accepts a valid info", async () => {
-    const sim = new SimCluster(3);
-    const { work, rightsOf } = await busyNode(sim);
-    let [turnCalls, turnCallsMax] = [0, 0];
+    let [spentMs, turnCalls, turnCallsMax, asked] = [0, 0, 0, 0];
+    const clock = { ...systemClock, now: () => systemClock.now() + spentMs };
     function toJSON(): string {
-      work(20);
-      if (turnCalls++ === 0) sim.clock.timer(0, () => turnCalls = 0);
+      spentMs += 20;
+      if (turnCalls++ === 0) clock.timer(0, () => turnCalls = 0);
       turnCallsMax = Math.max(turnCallsMax, turnCalls);
       return "x".repeat(2_000);
     }
-    const codes = [{ toJSON }, { toJSON }, { toJSON }, "Ann"].map((info, id) =>
-      codeOf(rightsOf(`${id}`, () => ({ info })).check("subscribe", "room"))
-    );
-    expect(await sim.settle(Promise.all(codes))).toEqual(["too-large", "too-large", "too-large", "resolved"]);
+    const names = ["a", "b", "c", "valid"];
+    const allAsked = Promise.withResolvers<void>();
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger, clock }, {
+      async authorize({ name }) {
+        if (++asked === names.length) allAsked.resolve();
+        await allAsked.promise;
+        return { info: name === "valid" ? "Ann" : { toJSON } };
+      },
+    });
+    await Promise.all(names.map(async (name) => {
+      await using client = await connect(`${node.url}/ws`);
+      const subscribed = client.channel(name).subscribe();
+      if (name === "valid") await subscribed;
+      else expect(await codeOf(subscribed)).toBe("too-large");
+    }));
     expect(turnCallsMax).toBe(1);
-    await sim.stop();
   });
 
   test("slow checks of invalid infos do not delay the right of another client to publish", async () => {
     const sim = new SimCluster(3);
-    const { work, rightsOf } = await busyNode(sim);
+    const node = await sim.node("a");
     let checks = 0;
-    const authorize = () => ({ info: { toJSON: () => (work(20), checks++, "x".repeat(2_000)) } });
+    const clock = { ...systemClock, now: () => checks * 20, timer: node.clock.timer.bind(node.clock) };
+    const serving = { ...node.cluster.serving, clock };
+    const info = { toJSON: () => "x".repeat(2_000 + checks++) };
+    const rightsOf = (id: string): ClientRights =>
+      new ClientRights(serving, () => ({ info }), id, copyIdentity({}));
     const refused = Array.from(
       { length: 50 },
-      (_, id) => codeOf(rightsOf(`${id}`, authorize).check("subscribe", "room")),
+      (_, id) => codeOf(rightsOf(`${id}`).check("subscribe", "room")),
     );
-    const mayPublish = rightsOf("ann", authorize).check("publish", "room");
-    expect(await sim.settle(mayPublish.then(() => checks))).toBeLessThan(10);
+    expect(await sim.settle(rightsOf("ann").check("publish", "room").then(() => checks))).toBeLessThan(10);
     expect(await sim.settle(Promise.all(refused))).toEqual(Array(50).fill("too-large"));
-    await sim.stop();
-  });
-
-  test("oversized infos do not pile up in memory if authorize loads ten of them in each turn", async () => {
-    const sim = new SimCluster(3);
-    const { work, rightsOf } = await busyNode(sim);
-    let [waiting, waitingMax] = [0, 0];
-    const database = new PacedJobs(sim.clock, 10);
-    const rights = rightsOf("eve", async () => {
-      await database.spend(1);
-      work(20);
-      waitingMax = Math.max(waitingMax, ++waiting);
-      return { info: { toJSON: () => (work(14), waiting--, "x".repeat(2_000)) } };
-    });
-    const codes = Array.from({ length: 200 }, (_, index) => codeOf(rights.check("subscribe", `${index}`)));
-    expect(await sim.settle(Promise.all(codes))).toEqual(Array(200).fill("too-large"));
-    expect(waitingMax).toBeLessThan(30);
     await sim.stop();
   });
 

@@ -1,5 +1,4 @@
 import { CHANNELS_DEFAULTS } from "../../src/channel/contract.ts";
-import { InfoJobs } from "../../src/channel/info_jobs.ts";
 import { RecentCloses } from "../../src/channel/recent_closes.ts";
 import { RequestLoad } from "../../src/channel/request_load.ts";
 import type {
@@ -151,7 +150,7 @@ export class FakeCluster implements ServedCluster {
         rightsBudget: new ByteBudget(Infinity),
         authorizeCalls: new PacedCalls(systemClock),
         answerJobs: new PacedJobs(systemClock, Infinity),
-        infoJobs: new InfoJobs(systemClock),
+        infoJobs: new PacedJobs(systemClock, Infinity),
         isFull: false,
         isSubscribed: () => false,
       },
