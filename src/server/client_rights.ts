@@ -17,6 +17,11 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  * an `authorize` that calls `remove()` could cause endless retries, which block the event loop until the deadline.
  */
 const STALE_ANSWERS_MAX = 10;
+/**
+ * Once a client has had an invalid `info`, at most this many of its answers may wait for the check of their `info`. Each
+ * may take megabytes, and `authorize` can load them faster than the node refuses them.
+ */
+const WAITING_INFOS_MAX = 16;
 
 /** The cost of one `authorize` answer in the per-turn budgets of `answerJobs` and `infoJobs`, in ms. */
 export const ANSWER_MS = 0.01;
@@ -54,6 +59,9 @@ export class ClientRights {
   /** The part of `#bytes` that is counted in the node's `rightsBudget`. */
   #budgetedBytes = 0;
   #hasEnded = false;
+  /** How many answers of `authorize` wait for the check of their `info`. */
+  #waitingInfos = 0;
+  #hadInvalidInfo = false;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
   /** How many times the client has sent new credentials. */
@@ -299,11 +307,18 @@ export class ClientRights {
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
   async #grantOf(channel: string, options: MemberOptions): Promise<Grant> {
     const { clock, channels, logger } = this.#serving;
+    if (this.#hadInvalidInfo && this.#waitingInfos >= WAITING_INFOS_MAX) {
+      const why = "too many subscriptions of this client wait for the check of their info; try again later";
+      throw this.#refusal("handler-failed", "subscribe", channel, why);
+    }
+    this.#waitingInfos++;
     const result = await channels.infoJobs.call<Grant | { error: unknown }>(() => {
+      this.#waitingInfos--;
       const startedAt = clock.now();
       try {
         return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: ANSWER_MS };
       } catch (error) {
+        this.#hadInvalidInfo = true;
         return { result: { error }, cost: clock.now() - startedAt };
       }
     }, this);

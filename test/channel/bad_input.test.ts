@@ -132,6 +132,30 @@ describe("a member's info", () => {
     await sim.stop();
   });
 
+  test("a client's oversized infos do not pile up in memory if authorize loads ten in each turn", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    let checks = 0, waiting = 0, waitingMax = 0;
+    const clock = { ...systemClock, now: () => checks * 20, timer: node.clock.timer.bind(node.clock) };
+    const database = new PacedJobs(node.clock, 10);
+    const oversized = { toJSON: () => "x".repeat(2_000 + checks++) };
+    async function authorize({ name }: ChannelAccess): Promise<{ info: unknown }> {
+      await database.spend(1);
+      waitingMax = Math.max(waitingMax, ++waiting);
+      // The valid infos in between must not lift the limit.
+      return { info: Number(name) % 2 === 0 ? oversized : "Eve" };
+    }
+    const rights = new ClientRights({ ...node.cluster.serving, clock }, authorize, "eve", copyIdentity({}));
+    const subscribe = (name: string) => codeOf(rights.check("subscribe", name)).finally(() => waiting--);
+    const codes = Array.from({ length: 200 }, (_, index) => subscribe(`${index}`));
+    await sim.settle(Promise.all(codes));
+    expect(waitingMax).toBeLessThan(40);
+    expect(new Set(await Promise.all(codes))).toEqual(new Set(["too-large", "resolved", "handler-failed"]));
+    const retries = Array.from({ length: 100 }, (_, index) => subscribe(`${2 * index + 1}`));
+    expect(await sim.settle(Promise.all(retries))).toEqual(Array(100).fill("resolved"));
+    await sim.stop();
+  });
+
   test("if authorize answers 3,000 requests at once, a node encodes their infos over several turns", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
