@@ -18,8 +18,8 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 /**
- * Once a client has had an invalid `info`, at most this many of its answers may wait for the check of their `info`. Each
- * may take megabytes, and `authorize` can load them faster than the node refuses them.
+ * If a client's queue of unchecked `info` has held an invalid one, it may grow only to this length. An oversized
+ * `info` can take megabytes, and `authorize` can load them faster than the node can check them.
  */
 const WAITING_INFOS_MAX = 16;
 
@@ -61,6 +61,7 @@ export class ClientRights {
   #hasEnded = false;
   /** How many answers of `authorize` wait for the check of their `info`. */
   #waitingInfos = 0;
+  /** Whether an `info` has been invalid since `#waitingInfos` last rose from zero. */
   #hadInvalidInfo = false;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
@@ -307,8 +308,9 @@ export class ClientRights {
   /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
   async #grantOf(channel: string, options: MemberOptions): Promise<Grant> {
     const { clock, channels, logger } = this.#serving;
+    if (this.#waitingInfos === 0) this.#hadInvalidInfo = false;
     if (this.#hadInvalidInfo && this.#waitingInfos >= WAITING_INFOS_MAX) {
-      const why = "too many subscriptions of this client wait for the check of their info; try again later";
+      const why = "too many subscriptions are waiting for their info to be checked; try again later";
       throw this.#refusal("handler-failed", "subscribe", channel, why);
     }
     this.#waitingInfos++;

@@ -156,6 +156,18 @@ describe("a member's info", () => {
     await sim.stop();
   });
 
+  test("an earlier invalid info does not limit how many valid infos of the client may wait", async () => {
+    const sim = new SimCluster(3);
+    const { serving } = (await sim.node("a")).cluster;
+    const authorize = ({ name }: ChannelAccess) => ({ info: name === "long" ? "x".repeat(2_000) : "Bob" });
+    const rights = new ClientRights(serving, authorize, "bob", copyIdentity({}));
+    expect(await sim.settle(codeOf(rights.check("subscribe", "long")))).toBe("too-large");
+    for (let turn = 0; turn < 20; turn++) void serving.channels.infoJobs.spend(14);
+    const codes = Array.from({ length: 50 }, (_, index) => codeOf(rights.check("subscribe", `${index}`)));
+    expect(await sim.settle(Promise.all(codes))).toEqual(Array(50).fill("resolved"));
+    await sim.stop();
+  });
+
   test("if authorize answers 3,000 requests at once, a node encodes their infos over several turns", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
