@@ -1535,6 +1535,28 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
+  test("a renewal does not let a pending subscription bypass the limit of 2,000 that wait for a peer", async () => {
+    const { sim, node } = await withSilentPeer();
+    const eve = clientOf(
+      node,
+      "eve",
+      ({ name }) => name === "home" || sleep(node.clock, 20).then(() => true),
+    );
+    const subscribe = (name: string): Promise<string> =>
+      codeOf(eve.answer(request(TOPIC.subscribe, PAYLOADS.subscribe(name))));
+    const granted = names(2_000).map(() => subscribe("home"));
+    await sim.clock.advance(100);
+    const news = subscribe("news");
+    await sim.clock.advance(10);
+    await sim.settle(eve.renewed(copyIdentity({ channels: { sports: {} } })));
+    expect(await sim.settle(news)).toBe("handler-failed");
+    const { channels } = node.cluster.serving;
+    const subscribed = ["home", "news", "sports"].filter((name) => channels.isSubscribed("eve", name));
+    expect(subscribed).toEqual(["home", "sports"]);
+    await sim.settle(Promise.all(granted));
+    await sim.stop();
+  });
+
   test("add() limits the calls that wait for a silent peer, but only beyond one for each subscription", async () => {
     const { sim, node } = await withSilentPeer();
     const add = (id: string, name: string): Promise<string> => codeOf(node.cluster.channel(name).add(id));
