@@ -421,7 +421,7 @@ export class ClientChannels {
     // The node may have become full while `authorize` was deciding.
     if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
     const isChange = isNew || info !== undefined;
-    // A renewal waits for no peer, but it may complete a subscription that the client has asked for.
+    // A renewal can complete a pending subscribe request. The limit must apply then, although `confirm` is false.
     const isRequested = confirm || (isNew && !this.#rights.isGiven(channel));
     if (isChange && isRequested && this.#peerWaits?.isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
     const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {

@@ -61,7 +61,7 @@ export class ClientRights {
   #hasEnded = false;
   /** How many answers of `authorize` wait for the check of their `info`. */
   #waitingInfos = 0;
-  /** Whether an `info` has been invalid since `#waitingInfos` last rose from zero. */
+  /** Whether a check has refused an `info`. Reset when a new answer finds the client's queue empty. */
   #hadInvalidInfo = false;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
