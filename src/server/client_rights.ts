@@ -18,8 +18,8 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 /**
- * If a client's queue of unchecked `info` has held an invalid one, it may grow only to this length. An oversized
- * `info` can take megabytes, and `authorize` can load them faster than the node can check them.
+ * After an invalid `info`, the node queues no further checks for a client that already has this many waiting. An
+ * oversized `info` can take megabytes, and `authorize` can load such values faster than the node can check them.
  */
 const WAITING_INFOS_MAX = 16;
 
@@ -61,7 +61,7 @@ export class ClientRights {
   #hasEnded = false;
   /** How many answers of `authorize` wait for the check of their `info`. */
   #waitingInfos = 0;
-  /** Whether a check has refused an `info`. Reset when a new answer finds the client's queue empty. */
+  /** Whether an `info` was invalid. Reset when the next `info` arrives while no other is waiting. */
   #hadInvalidInfo = false;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();

@@ -142,7 +142,7 @@ describe("a member's info", () => {
     async function authorize({ name }: ChannelAccess): Promise<{ info: unknown }> {
       await database.spend(1);
       waitingMax = Math.max(waitingMax, ++waiting);
-      // The valid infos in between must not lift the limit.
+      // Every second info is valid. A valid info must not reset the limit on waiting checks.
       return { info: Number(name) % 2 === 0 ? oversized : "Eve" };
     }
     const rights = new ClientRights({ ...node.cluster.serving, clock }, authorize, "eve", copyIdentity({}));
