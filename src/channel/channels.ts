@@ -32,12 +32,12 @@ import {
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,
-  infoOf,
   type Member,
   type MemberOptions,
   type User,
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
+import { InfoEncoder, infoOf } from "./member_info.ts";
 import { MemberLists } from "./member_lists.ts";
 import { MemberQueries, type PageQuery } from "./member_queries.ts";
 import { type MessageListener, MessageListeners } from "./message_listeners.ts";
@@ -59,8 +59,6 @@ const TURN_LEAVES = 10_000;
 const TURN_JOINS = 10_000;
 /** How long the node may spend on the answers of `authorize` in one turn of the event loop. */
 const TURN_ANSWERS_MS = 10;
-/** How long the node may spend on checking `info` in one turn. Refusing 60,000 properties takes about 14 ms. */
-const TURN_INFO_MS = 10;
 /** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
 const TURN_WATCHED_MEMBERS = 10_000;
 /**
@@ -113,8 +111,7 @@ export class Channels {
   readonly authorizeCalls: PacedCalls;
   /** Paces the answers and timeouts of `authorize`. */
   readonly answerJobs: PacedJobs;
-  /** Paces the checks of `info`. They have their own queue, so that invalid `info` does not delay other answers. */
-  readonly infoJobs: PacedJobs;
+  readonly infoEncoder: InfoEncoder;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
@@ -159,7 +156,7 @@ export class Channels {
     this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
     this.authorizeCalls = new PacedCalls(clock, Infinity);
     this.answerJobs = new PacedJobs(clock, TURN_ANSWERS_MS);
-    this.infoJobs = new PacedJobs(clock, TURN_INFO_MS);
+    this.infoEncoder = new InfoEncoder(clock);
     this.#openJobs = new PacedJobs(clock, TURN_JOINS);
     this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
     this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);

@@ -5,7 +5,7 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { CHANNEL_BYTES_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import { memoryBytes } from "../lib/memory.ts";
-import { checkObject, whole } from "../lib/option_rules.ts";
+import { whole } from "../lib/option_rules.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import type { PublishOptions } from "../router/contract.ts";
 
@@ -18,9 +18,6 @@ export const CHANNEL_REQUESTS_PORT = 11;
 export const CHANNEL_LISTS_PORT = 12;
 export const CLOSE_NOTICES_PORT = 13;
 export const CLOSE_REQUESTS_PORT = 14;
-
-/** The maximum size of a member's JSON-encoded `info`, in bytes. */
-export const INFO_BYTES_MAX = 1_024;
 
 /** Options for the channels whose name matches a pattern. Use the same options on all nodes. */
 export interface ChannelOptions {
@@ -232,65 +229,4 @@ export function checkChannelName(name: unknown): asserts name is string {
   const rule = `its name must be 1 to ${CHANNEL_BYTES_MAX} bytes of well-formed text, other than . and ..`;
   // The name comes last, because this message may become a close reason, which is cut after 123 bytes.
   throw new FlotillaError("invalid-option", `cannot use a channel: ${rule}; got ${shown(name)}`);
-}
-
-/** Returns the JSON text of a member's `info`, or undefined if there is none. */
-export function infoOf(options: MemberOptions): string | undefined {
-  checkObject(options);
-  const { info } = options;
-  if (info === undefined) return undefined;
-  let bytesMin: number, text: string | undefined;
-  try {
-    // One client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
-    bytesMin = jsonBytesMin(jsonValueOf(info, ""), INFO_BYTES_MAX, []);
-    if (bytesMin <= INFO_BYTES_MAX) text = JSON.stringify(info);
-  } catch (cause) {
-    throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
-  }
-  if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
-  if (text === undefined) {
-    throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable");
-  }
-  const bytes = utf8Length(text);
-  if (bytes <= INFO_BYTES_MAX) return text;
-  throw infoTooLarge(`${bytes}`);
-}
-
-/**
- * Returns a lower bound for the length of `value` as JSON, and stops counting above `limit`. A replacer for
- * `JSON.stringify` could do this too, but would make each valid `info` several times as slow.
- */
-function jsonBytesMin(value: unknown, limit: number, ancestors: object[]): number {
-  if (typeof value === "string" || value instanceof String) return 1 + value.length;
-  if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
-  if (typeof value !== "object" || value === null || ancestors.includes(value)) return 1;
-  if (ArrayBuffer.isView(value)) return 1 + ((value as Uint8Array).length ?? 0);
-  const record = value as Record<string, unknown>;
-  let bytes = 1;
-  ancestors.push(value);
-  if (Array.isArray(value)) {
-    for (let index = 0; index < value.length && bytes <= limit; index++) {
-      bytes += jsonBytesMin(jsonValueOf(value[index], index), limit - bytes, ancestors) || 1;
-    }
-  } else {
-    for (const key of Object.keys(value)) {
-      if (bytes > limit) break;
-      const valueBytes = jsonBytesMin(jsonValueOf(record[key], key), limit - bytes, ancestors);
-      if (valueBytes > 0) bytes += key.length + valueBytes;
-    }
-  }
-  ancestors.pop();
-  return bytes;
-}
-
-/** Applies `toJSON()` as `JSON.stringify` does. Skips a Buffer, whose `toJSON()` would copy all its bytes. */
-function jsonValueOf(value: unknown, key: string | number): unknown {
-  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
-  const { toJSON } = value as { toJSON?: unknown };
-  return typeof toJSON === "function" ? toJSON.call(value, String(key)) : value;
-}
-
-function infoTooLarge(bytes: string): FlotillaError {
-  const rule = `info may have at most ${INFO_BYTES_MAX} bytes of JSON, and this one has ${bytes}`;
-  return new FlotillaError("too-large", `cannot subscribe: ${rule}`);
 }

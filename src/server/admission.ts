@@ -1,7 +1,8 @@
 /** Decides which clients may connect, and with which connectionId. */
 import { toBase64 } from "../lib/base64.ts";
 import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
-import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
+import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
+import { infoOf } from "../channel/member_info.ts";
 import { describeThrown, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import type { LogFields } from "../lib/logger.ts";

@@ -238,7 +238,7 @@ export class ClientChannels {
    * out, so that clients try again later. `backpressure` would mean that the client is in too many channels.
    */
   async #counted<Reply>(length: number, handle: () => Promise<Reply>, onRefused?: OnRefused): Promise<Reply> {
-    const { requestLoad, answerJobs, infoJobs } = this.#serving.channels;
+    const { requestLoad, answerJobs } = this.#serving.channels;
     const weight = weightOf(length);
     if (!requestLoad.take(weight, this.#openWeight)) {
       this.#serving.countRejection("too-many");
@@ -250,10 +250,9 @@ export class ClientChannels {
       throw error;
     }
     this.#openWeight += weight;
-    // A request needs up to two answers of `authorize` and one check of an `info`. Adds their cost to the next turn's
-    // budgets, so that the queues keep up with a burst of requests.
+    // A request needs up to two answers of `authorize`. Adds their cost to the next turn's budget, so that the queue
+    // keeps up with a burst of requests.
     answerJobs.extend(2 * ANSWER_MS);
-    infoJobs.extend(ANSWER_MS);
     try {
       return await handle();
     } finally {

@@ -1,4 +1,4 @@
-import { checkChannelName, infoOf, type MemberOptions } from "../channel/contract.ts";
+import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import { describeThrown, FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
@@ -17,13 +17,8 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  * an `authorize` that calls `remove()` could cause endless retries, which block the event loop until the deadline.
  */
 const STALE_ANSWERS_MAX = 10;
-/**
- * After an invalid `info`, the node queues no further checks for a client that already has this many waiting. An
- * oversized `info` can take megabytes, and `authorize` can load such values faster than the node can check them.
- */
-const WAITING_INFOS_MAX = 16;
 
-/** The cost of one `authorize` answer in the per-turn budgets of `answerJobs` and `infoJobs`, in ms. */
+/** The cost of one `authorize` answer in the per-turn budget of `answerJobs`, in ms. */
 export const ANSWER_MS = 0.01;
 /** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
 const SKIPPED = Symbol();
@@ -31,6 +26,9 @@ const SKIPPED = Symbol();
 type Action = ChannelAccess["action"];
 
 export type OnRefused = (error: unknown) => void;
+
+/** What an answer of `authorize` means. `refusal` is the answer itself. */
+type Verdict = { readonly grant: Grant } | { readonly infoError: unknown } | { readonly refusal: unknown };
 
 /** A cached answer of `authorize`, which may still be pending. */
 interface Right {
@@ -59,10 +57,6 @@ export class ClientRights {
   /** The part of `#bytes` that is counted in the node's `rightsBudget`. */
   #budgetedBytes = 0;
   #hasEnded = false;
-  /** How many answers of `authorize` wait for the check of their `info`. */
-  #waitingInfos = 0;
-  /** Whether an `info` was invalid. Reset when the next `info` arrives while no other is waiting. */
-  #hadInvalidInfo = false;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
   /** How many times the client has sent new credentials. */
@@ -242,21 +236,28 @@ export class ClientRights {
       throw refuse("the server has no option authorize, which decides who may use channels");
     }
     const authorize = this.#authorize;
-    let answer: unknown;
+    let verdict: Verdict;
     try {
       // Copying the identity and the answer runs their getters, which may throw.
       const identity = withConnectionId(this.#identity, this.#connectionId);
-      answer = await this.#inTurn(action, name, () => authorize({ identity, kind: "channel", name, action }));
-      if (isPlainObject(answer)) answer = { ...answer };
+      const decide = (): unknown => authorize({ identity, kind: "channel", name, action });
+      // No variable of this function may hold the answer while it waits, because an `info` can take megabytes.
+      verdict = await this.#inTurn(action, name, decide).then((answer) => this.#verdictOf(action, answer));
     } catch (thrown) {
       await this.#paceAnswer(requests);
       throw this.#failure(action, name, thrown);
     }
     await this.#paceAnswer(requests);
-    if (answer === true) return {};
-    if (isPlainObject(answer) && Object.keys(answer).join() === "info") {
-      return action === "subscribe" ? await this.#grantOf(name, answer) : {};
+    if ("grant" in verdict) return verdict.grant;
+    if ("infoError" in verdict) {
+      this.#serving.logger.error("refused a client: authorize returned an invalid info", {
+        connectionId: this.#connectionId,
+        channel: name,
+        reason: reasonOf(verdict.infoError),
+      });
+      throw verdict.infoError;
     }
+    const answer = verdict.refusal;
     if (answer === SKIPPED) {
       throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
     }
@@ -305,32 +306,20 @@ export class ClientRights {
     return answerJobs.call(() => ({ result: undefined, cost: requests() * ANSWER_MS }), this);
   }
 
-  /** Encodes the `info`, and rejects if it is invalid. Omits it if the client has disconnected in the meantime. */
-  async #grantOf(channel: string, options: MemberOptions): Promise<Grant> {
-    const { clock, channels, logger } = this.#serving;
-    if (this.#waitingInfos === 0) this.#hadInvalidInfo = false;
-    if (this.#hadInvalidInfo && this.#waitingInfos >= WAITING_INFOS_MAX) {
-      const why = "too many subscriptions are waiting for their info to be checked; try again later";
-      throw this.#refusal("handler-failed", "subscribe", channel, why);
+  /**
+   * Interprets an answer of `authorize`, and encodes its `info`. This work is not paced. If it waited in a queue,
+   * oversized `info` objects could fill the heap, because `authorize` may load them faster than the node checks them.
+   */
+  #verdictOf(action: Action, answer: unknown): Verdict {
+    if (answer === true) return { grant: {} };
+    if (!isPlainObject(answer) || Object.keys(answer).join() !== "info") return { refusal: answer };
+    const { info } = answer as MemberOptions;
+    if (action !== "subscribe" || this.#hasEnded) return { grant: {} };
+    try {
+      return { grant: { info: this.#serving.channels.infoEncoder.encode({ info }) } };
+    } catch (infoError) {
+      return { infoError };
     }
-    this.#waitingInfos++;
-    const result = await channels.infoJobs.call<Grant | { error: unknown }>(() => {
-      this.#waitingInfos--;
-      const startedAt = clock.now();
-      try {
-        return { result: this.#hasEnded ? {} : { info: infoOf(options) }, cost: ANSWER_MS };
-      } catch (error) {
-        this.#hadInvalidInfo = true;
-        return { result: { error }, cost: clock.now() - startedAt };
-      }
-    }, this);
-    if (!("error" in result)) return result;
-    logger.error("refused a client: authorize returned an invalid info", {
-      connectionId: this.#connectionId,
-      channel,
-      reason: reasonOf(result.error),
-    });
-    throw result.error;
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

@@ -108,7 +108,7 @@ export interface Serving {
     | "rightsBudget"
     | "authorizeCalls"
     | "answerJobs"
-    | "infoJobs"
+    | "infoEncoder"
     | "isFull"
     | "isSubscribed"
   >;

@@ -2,8 +2,8 @@
 import { describe, expect, test } from "bun:test";
 import { Buffer } from "node:buffer";
 import { type ChannelAccess, type ClusterOptions, connect, serve, silentLogger } from "../../mod.ts";
-import { infoOf } from "../../src/channel/contract.ts";
 import { Feeds } from "../../src/channel/feeds.ts";
+import { InfoEncoder, infoOf } from "../../src/channel/member_info.ts";
 import { MemberQueries } from "../../src/channel/member_queries.ts";
 import type { StoredMember } from "../../src/channel/stored_member.ts";
 import {
@@ -87,100 +87,70 @@ describe("a member's info", () => {
     expect(infoOf({ info: new String("x".repeat(1_022)) })).toHaveLength(1_024);
   });
 
-  test("a node yields between slow checks of invalid infos, and still accepts a valid info", async () => {
-    let [spentMs, turnCalls, turnCallsMax, asked] = [0, 0, 0, 0];
-    const clock = { ...systemClock, now: () => systemClock.now() + spentMs };
-    function toJSON(): string {
-      spentMs += 20;
-      if (turnCalls++ === 0) clock.timer(0, () => turnCalls = 0);
-      turnCallsMax = Math.max(turnCallsMax, turnCalls);
-      return "x".repeat(2_000);
-    }
-    const names = ["a", "b", "c", "valid"];
-    const allAsked = Promise.withResolvers<void>();
-    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger, clock }, {
-      async authorize({ name }) {
-        if (++asked === names.length) allAsked.resolve();
-        await allAsked.promise;
-        return { info: name === "valid" ? "Ann" : { toJSON } };
-      },
-    });
-    await Promise.all(names.map(async (name) => {
-      await using client = await connect(`${node.url}/ws`);
-      const subscribed = client.channel(name).subscribe();
-      if (name === "valid") await subscribed;
-      else expect(await codeOf(subscribed)).toBe("too-large");
-    }));
-    expect(turnCallsMax).toBe(1);
+  test("an info can be nested as deeply as its size allows, and a deeper one is too large", () => {
+    const nested = (depth: number): unknown => Array.from({ length: depth }).reduce((inner) => [inner], 10);
+    expect(infoOf({ info: nested(511) })).toHaveLength(1_024);
+    for (const depth of [512, 100_000]) expect(() => infoOf({ info: nested(depth) })).toThrow("at most 1024");
   });
 
-  test("slow checks of invalid infos do not delay the right of another client to publish", async () => {
+  test("each info is checked as soon as authorize returns it, even if other answers are waiting", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
-    let checks = 0;
-    const clock = { ...systemClock, now: () => checks * 20, timer: node.clock.timer.bind(node.clock) };
-    const serving = { ...node.cluster.serving, clock };
-    const info = { toJSON: () => "x".repeat(2_000 + checks++) };
-    const rightsOf = (id: string): ClientRights =>
-      new ClientRights(serving, () => ({ info }), id, copyIdentity({}));
-    const refused = Array.from(
-      { length: 50 },
-      (_, id) => codeOf(rightsOf(`${id}`).check("subscribe", "room")),
-    );
-    expect(await sim.settle(rightsOf("ann").check("publish", "room").then(() => checks))).toBeLessThan(10);
-    expect(await sim.settle(Promise.all(refused))).toEqual(Array(50).fill("too-large"));
-    await sim.stop();
-  });
-
-  test("a client's oversized infos do not pile up in memory if authorize loads ten in each turn", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    let checks = 0, waiting = 0, waitingMax = 0;
-    const clock = { ...systemClock, now: () => checks * 20, timer: node.clock.timer.bind(node.clock) };
+    const { serving } = node.cluster;
+    for (let turn = 0; turn < 50; turn++) void serving.channels.answerJobs.spend(10);
     const database = new PacedJobs(node.clock, 10);
-    const oversized = { toJSON: () => "x".repeat(2_000 + checks++) };
-    async function authorize({ name }: ChannelAccess): Promise<{ info: unknown }> {
+    let unchecked = 0, uncheckedMax = 0;
+    async function authorize(): Promise<{ info: unknown }> {
       await database.spend(1);
-      waitingMax = Math.max(waitingMax, ++waiting);
-      // Every second info is valid. A valid info must not reset the limit on waiting checks.
-      return { info: Number(name) % 2 === 0 ? oversized : "Eve" };
+      uncheckedMax = Math.max(uncheckedMax, ++unchecked);
+      return { info: { toJSON: () => (unchecked--, "x".repeat(2_000)) } };
     }
-    const rights = new ClientRights({ ...node.cluster.serving, clock }, authorize, "eve", copyIdentity({}));
-    const subscribe = (name: string) => codeOf(rights.check("subscribe", name)).finally(() => waiting--);
-    const codes = Array.from({ length: 200 }, (_, index) => subscribe(`${index}`));
-    await sim.settle(Promise.all(codes));
-    expect(waitingMax).toBeLessThan(40);
-    expect(new Set(await Promise.all(codes))).toEqual(new Set(["too-large", "resolved", "handler-failed"]));
-    const retries = Array.from({ length: 100 }, (_, index) => subscribe(`${2 * index + 1}`));
-    expect(await sim.settle(Promise.all(retries))).toEqual(Array(100).fill("resolved"));
+    const codes = Array.from({ length: 200 }, (_, id) => {
+      return codeOf(
+        new ClientRights(serving, authorize, `${id}`, copyIdentity({})).check("subscribe", "room"),
+      );
+    });
+    expect(await sim.settle(Promise.all(codes))).toEqual(Array(200).fill("too-large"));
+    expect(uncheckedMax).toBe(10);
     await sim.stop();
   });
 
-  test("an earlier invalid info does not limit how many valid infos of the client may wait", async () => {
-    const sim = new SimCluster(3);
-    const { serving } = (await sim.node("a")).cluster;
-    const authorize = ({ name }: ChannelAccess) => ({ info: name === "long" ? "x".repeat(2_000) : "Bob" });
-    const rights = new ClientRights(serving, authorize, "bob", copyIdentity({}));
-    expect(await sim.settle(codeOf(rights.check("subscribe", "long")))).toBe("too-large");
-    for (let turn = 0; turn < 20; turn++) void serving.channels.infoJobs.spend(14);
-    const codes = Array.from({ length: 50 }, (_, index) => codeOf(rights.check("subscribe", `${index}`)));
-    expect(await sim.settle(Promise.all(codes))).toEqual(Array(50).fill("resolved"));
-    await sim.stop();
+  test("a cached oversized object is measured once if authorize returns it for many clients", async () => {
+    let checks = 0;
+    const clock = { ...systemClock, now: () => systemClock.now() + checks * 20 };
+    const user = { toJSON: () => "x".repeat(2_000 + checks++) };
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger, clock }, {
+      authorize: ({ name }) => ({ info: name === "valid" ? "Ann" : { name, user } }),
+    });
+    await Promise.all(["a", "bb", "ccc"].map(async (name) => {
+      await using client = await connect(`${node.url}/ws`);
+      expect(await codeOf(client.channel(name).subscribe())).toBe("too-large");
+      await client.channel("valid").subscribe();
+    }));
+    expect(checks).toBe(1);
   });
 
-  test("if authorize answers 3,000 requests at once, a node encodes their infos over several turns", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    const database = Promise.withResolvers<{ info: unknown }>();
-    const rights = new ClientRights(node.cluster.serving, () => database.promise, "ann", copyIdentity({}));
-    const checks = Array.from({ length: 3_000 }, (_, index) => rights.check("subscribe", `${index}`));
-    await sim.clock.advance(1_000);
-    let calls = 0;
-    const inFirstTurn = new Promise<number>((resolve) => node.clock.timer(0, () => resolve(calls)));
-    database.resolve({ info: { toJSON: () => calls++ } });
-    await sim.settle(Promise.all(checks));
-    expect(await inFirstTurn).toBeLessThan(calls / 2);
-    await sim.stop();
+  test.each([[2, 2_000], [50, 10_000]])(
+    "an oversized object that took %i ms to measure is remembered for %i ms",
+    (checkMs, rememberedMs) => {
+      let now = 0, text = "x".repeat(2_000);
+      const encoder = new InfoEncoder({ now: () => now });
+      const info = { toJSON: () => (now += checkMs, text) };
+      expect(() => encoder.encode({ info })).toThrow("at least 2001");
+      text = "Ann";
+      now += rememberedMs - 1;
+      expect(() => encoder.encode({ info })).toThrow("at most 1024");
+      now += 1;
+      expect(encoder.encode({ info })).toBe('"Ann"');
+    },
+  );
+
+  test("a small object inside an oversized info is not remembered as oversized", () => {
+    let now = 0;
+    const encoder = new InfoEncoder({ now: () => now++ });
+    const team = { name: "x".repeat(600) };
+    expect(() => encoder.encode({ info: ["x".repeat(600), team] })).toThrow("at most 1024");
+    expect(encoder.encode({ info: team })).toBe(JSON.stringify(team));
   });
 
   test("an info is not encoded again for each channel of an identity that shares it", () => {
@@ -191,23 +161,6 @@ describe("a member's info", () => {
       return calls;
     }
     expect(encodings(["a", "b", "c"])).toBe(encodings(["a"]));
-  });
-
-  test("subscriptions that have waited behind invalid infos are granted over several turns", async () => {
-    const sim = new SimCluster(3);
-    const node = await sim.node("a");
-    const { serving } = node.cluster;
-    // Keeps the queue busy for 20 turns, like 20 slow checks of an oversized `info`.
-    for (let turn = 0; turn < 20; turn++) void serving.channels.infoJobs.spend(14);
-    let inTurn = 0, inTurnMax = 0;
-    await sim.settle(Promise.all(Array.from({ length: 3_000 }, async (_, index) => {
-      const rights = new ClientRights(serving, () => ({ info: "Ann" }), `${index}`, copyIdentity({}));
-      await rights.check("subscribe", "room");
-      if (inTurn === 0) node.clock.timer(0, () => inTurn = 0);
-      inTurnMax = Math.max(inTurnMax, ++inTurn);
-    })));
-    expect(inTurnMax).toBeLessThan(1_500);
-    await sim.stop();
   });
 
   test("array indexes and omitted properties do not count towards the size of an info", () => {

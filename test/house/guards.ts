@@ -722,8 +722,8 @@ const PROTECTIONS: readonly Guard[] = [
   },
   {
     harm: "a client with an oversized info blocks the node with a burst of subscriptions",
-    file: "src/channel/contract.ts",
-    guard: 'jsonBytesMin(jsonValueOf(info, ""), INFO_BYTES_MAX, [])',
+    file: "src/channel/member_info.ts",
+    guard: 'jsonBytesMin(info, "", { ancestors: new Set(), oversized })',
     instead: "0",
     testFile: "test/channel/bad_input.test.ts",
     testName: "an oversized info is refused without being encoded to its end",
@@ -1247,8 +1247,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "any truthy result of authorize allows an action",
     file: "src/server/client_rights.ts",
-    guard: "if (answer === true) return {};",
-    instead: "if (answer) return {};",
+    guard: "if (answer === true) return { grant: {} };",
+    instead: "if (answer) return { grant: {} };",
     testFile: "test/channel/rights.test.ts",
     testName: "a client is refused, and the node logs an error, if authorize returns an empty array",
   },

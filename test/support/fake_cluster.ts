@@ -1,4 +1,5 @@
 import { CHANNELS_DEFAULTS } from "../../src/channel/contract.ts";
+import { InfoEncoder } from "../../src/channel/member_info.ts";
 import { RecentCloses } from "../../src/channel/recent_closes.ts";
 import { RequestLoad } from "../../src/channel/request_load.ts";
 import type {
@@ -150,7 +151,7 @@ export class FakeCluster implements ServedCluster {
         rightsBudget: new ByteBudget(Infinity),
         authorizeCalls: new PacedCalls(systemClock),
         answerJobs: new PacedJobs(systemClock, Infinity),
-        infoJobs: new PacedJobs(systemClock, Infinity),
+        infoEncoder: new InfoEncoder(systemClock),
         isFull: false,
         isSubscribed: () => false,
       },
