@@ -2,62 +2,84 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { checkObject } from "../lib/option_rules.ts";
+import { PacedJobs } from "../lib/paced_jobs.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import type { MemberOptions } from "./contract.ts";
 
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;
-/** `InfoEncoder` remembers an oversized object this many times as long as it took to measure. */
+/** How long the node may spend on encoding `info` in one turn of the event loop. */
+const TURN_MS = 50;
+/**
+ * Only this share of a refusal's time counts towards `TURN_MS`. An oversized `info` can take megabytes while it waits,
+ * so the node must refuse such objects faster than `authorize` loads them.
+ */
+const REFUSAL_SHARE = 0.1;
+/** `InfoEncoder` remembers the sizes in a refused `info` this many times as long as the refusal took. */
 const REMEMBER_FACTOR = 1_000;
-/** The limit of that time. It is short, because the application may shrink the object. */
+/** The limit of that time. It is short, because the application may shrink the objects. */
 const REMEMBER_MS_MAX = 10_000;
 
-/** The objects that are known to exceed `INFO_BYTES_MAX`. */
-interface OversizedObjects {
-  has(object: object): boolean;
-  add(object: object): void;
+/** What `infoOf()` has returned or thrown. */
+export type EncodedInfo = { readonly text: string | undefined } | { readonly error: unknown };
+
+/** Lower bounds for the JSON length of objects that have made an `info` too large. */
+interface KnownSizes {
+  /** Returns 0 for an unknown object. */
+  get(object: object): number;
+  set(object: object, bytesMin: number): void;
 }
 
 /**
  * Encodes the `info` that `authorize` returns. Refusing an object with 60,000 properties takes about 14 ms. If the
  * application caches such an object, a client can make `authorize` return it a thousand times in one turn of the event
- * loop. So this class remembers oversized objects for a while, and refuses them without measuring them again.
+ * loop. So this class remembers the size of such objects for a while.
  */
 export class InfoEncoder {
   readonly #clock: Pick<Clock, "now">;
-  readonly #oversizedUntil = new WeakMap<object, number>();
+  readonly #jobs: PacedJobs;
+  readonly #sizes = new WeakMap<object, { readonly bytesMin: number; readonly until: number }>();
 
-  constructor(clock: Pick<Clock, "now">) {
+  constructor(clock: Pick<Clock, "now" | "timer">) {
     this.#clock = clock;
+    this.#jobs = new PacedJobs(clock, TURN_MS);
   }
 
-  /** Like `infoOf()`. */
-  encode(options: MemberOptions): string | undefined {
+  /** Like `infoOf()`. Starts synchronously if this turn has time left. Otherwise, the clients take turns. */
+  encode(info: unknown, client: object): Promise<EncodedInfo> {
+    return this.#jobs.call(() => this.#encode(info), client);
+  }
+
+  #encode(info: unknown): { result: EncodedInfo; cost: number } {
     const startedAt = this.#clock.now();
-    const found: object[] = [];
+    const found: [object, number][] = [];
+    const sizes: KnownSizes = {
+      get: (object) => {
+        const size = this.#sizes.get(object);
+        return size !== undefined && size.until > startedAt ? size.bytesMin : 0;
+      },
+      set: (object, bytesMin) => void found.push([object, bytesMin]),
+    };
     try {
-      return infoOf(options, {
-        has: (object) => (this.#oversizedUntil.get(object) ?? -Infinity) > startedAt,
-        add: (object) => void found.push(object),
-      });
-    } catch (thrown) {
-      const now = this.#clock.now();
-      const until = now + Math.min((now - startedAt) * REMEMBER_FACTOR, REMEMBER_MS_MAX);
-      for (const object of found) this.#oversizedUntil.set(object, until);
-      throw thrown;
+      return { result: { text: infoOf({ info }, sizes) }, cost: this.#clock.now() - startedAt };
+    } catch (error) {
+      const ms = this.#clock.now() - startedAt;
+      const until = startedAt + Math.min(ms * REMEMBER_FACTOR, REMEMBER_MS_MAX);
+      for (const [object, bytesMin] of found) this.#sizes.set(object, { bytesMin, until });
+      return { result: { error }, cost: ms * REFUSAL_SHARE };
     }
   }
 }
 
 /** Returns the JSON text of a member's `info`, or undefined if there is none. Throws if the `info` is invalid. */
-export function infoOf(options: MemberOptions, oversized?: OversizedObjects): string | undefined {
+export function infoOf(options: MemberOptions, sizes?: KnownSizes): string | undefined {
   checkObject(options);
   const { info } = options;
   if (info === undefined) return undefined;
   let bytesMin: number, text: string | undefined;
   try {
     // One client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
-    bytesMin = jsonBytesMin(info, "", { ancestors: new Set(), oversized });
+    bytesMin = jsonBytesMin(info, "", INFO_BYTES_MAX, { ancestors: [], sizes });
     if (bytesMin <= INFO_BYTES_MAX) text = JSON.stringify(info);
   } catch (cause) {
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
@@ -74,45 +96,50 @@ export function infoOf(options: MemberOptions, oversized?: OversizedObjects): st
 /** The state of one measurement. */
 interface Walk {
   /** The objects that contain the current value. */
-  readonly ancestors: Set<object>;
-  readonly oversized: OversizedObjects | undefined;
+  readonly ancestors: object[];
+  readonly sizes: KnownSizes | undefined;
 }
 
 /**
- * Returns a lower bound for the length of `value` as JSON. `key` is its name or index in its parent. A replacer for
+ * Returns a lower bound for the length of `value` as JSON, and stops counting above `limit`. A replacer for
  * `JSON.stringify` could do this too, but would make each valid `info` several times as slow.
+ *
+ * `key` is the value's name or index in its parent. It is null if the value is a result of `toJSON()`.
  */
-function jsonBytesMin(value: unknown, key: string | number, walk: Walk): number {
-  if (typeof value !== "object" || value === null) return contentBytesMin(value, walk);
-  if (walk.oversized?.has(value)) return INFO_BYTES_MAX + 1;
-  const bytes = contentBytesMin(jsonValueOf(value, key), walk);
-  if (bytes > INFO_BYTES_MAX) walk.oversized?.add(value);
+function jsonBytesMin(value: unknown, key: string | number | null, limit: number, walk: Walk): number {
+  if (typeof value === "string") return 1 + value.length;
+  if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
+  if (typeof value !== "object" || value === null) return 1;
+  const known = walk.sizes?.get(value) ?? 0;
+  if (known > limit) return known;
+  // A second measurement uses the highest limit, so that no third one is needed.
+  const ownLimit = known > 0 ? INFO_BYTES_MAX : limit;
+  const json = key === null ? value : jsonValueOf(value, key);
+  const bytes = json === value
+    ? objectBytesMin(value, ownLimit, walk)
+    : jsonBytesMin(json, null, ownLimit, walk);
+  if (bytes > limit) walk.sizes?.set(value, bytes);
   return bytes;
 }
 
-/** Like `jsonBytesMin()`, after `toJSON()` has been applied. Stops counting above `INFO_BYTES_MAX`. */
-function contentBytesMin(value: unknown, walk: Walk): number {
-  if (typeof value === "string" || value instanceof String) return 1 + value.length;
-  if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
-  if (typeof value !== "object" || value === null) return 1;
-  if (ArrayBuffer.isView(value)) return 1 + ((value as Uint8Array).length ?? 0);
-  const { ancestors } = walk;
-  // Each ancestor counts one byte, so there is no need to go deeper than the limit.
-  if (ancestors.has(value) || ancestors.size > INFO_BYTES_MAX) return 1;
+function objectBytesMin(object: object, limit: number, walk: Walk): number {
+  if (object instanceof String) return 1 + object.length;
+  if (ArrayBuffer.isView(object)) return 1 + ((object as Uint8Array).length ?? 0);
+  if (walk.ancestors.includes(object)) return 1;
   let bytes = 1;
-  ancestors.add(value);
-  if (Array.isArray(value)) {
-    for (let index = 0; index < value.length && bytes <= INFO_BYTES_MAX; index++) {
-      bytes += jsonBytesMin(value[index], index, walk) || 1;
+  walk.ancestors.push(object);
+  if (Array.isArray(object)) {
+    for (let index = 0; index < object.length && bytes <= limit; index++) {
+      bytes += jsonBytesMin(object[index], index, limit - bytes, walk) || 1;
     }
   } else {
-    for (const key of Object.keys(value)) {
-      if (bytes > INFO_BYTES_MAX) break;
-      const valueBytes = jsonBytesMin((value as Record<string, unknown>)[key], key, walk);
+    for (const key of Object.keys(object)) {
+      if (bytes > limit) break;
+      const valueBytes = jsonBytesMin((object as Record<string, unknown>)[key], key, limit - bytes, walk);
       if (valueBytes > 0) bytes += key.length + valueBytes;
     }
   }
-  ancestors.delete(value);
+  walk.ancestors.pop();
   return bytes;
 }
 

@@ -1,4 +1,5 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
+import type { EncodedInfo } from "../channel/member_info.ts";
 import { describeThrown, FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
@@ -27,8 +28,10 @@ type Action = ChannelAccess["action"];
 
 export type OnRefused = (error: unknown) => void;
 
-/** What an answer of `authorize` means. `refusal` is the answer itself. */
-type Verdict = { readonly grant: Grant } | { readonly infoError: unknown } | { readonly refusal: unknown };
+/** The `info` of an answer that grants the right, or the answer itself if it refuses. */
+type Verdict = EncodedInfo | { readonly refusal: unknown };
+
+const NO_INFO: Verdict = { text: undefined };
 
 /** A cached answer of `authorize`, which may still be pending. */
 interface Right {
@@ -248,14 +251,14 @@ export class ClientRights {
       throw this.#failure(action, name, thrown);
     }
     await this.#paceAnswer(requests);
-    if ("grant" in verdict) return verdict.grant;
-    if ("infoError" in verdict) {
+    if ("text" in verdict) return verdict.text === undefined ? {} : { info: verdict.text };
+    if ("error" in verdict) {
       this.#serving.logger.error("refused a client: authorize returned an invalid info", {
         connectionId: this.#connectionId,
         channel: name,
-        reason: reasonOf(verdict.infoError),
+        reason: reasonOf(verdict.error),
       });
-      throw verdict.infoError;
+      throw verdict.error;
     }
     const answer = verdict.refusal;
     if (answer === SKIPPED) {
@@ -307,19 +310,15 @@ export class ClientRights {
   }
 
   /**
-   * Interprets an answer of `authorize`, and encodes its `info`. This work is not paced. If it waited in a queue,
-   * oversized `info` objects could fill the heap, because `authorize` may load them faster than the node checks them.
+   * Interprets an answer of `authorize`, and encodes its `info`. Runs before `#paceAnswer()`, so that an oversized
+   * `info` does not stay in memory behind other answers.
    */
-  #verdictOf(action: Action, answer: unknown): Verdict {
-    if (answer === true) return { grant: {} };
+  #verdictOf(action: Action, answer: unknown): Verdict | Promise<Verdict> {
+    if (answer === true) return NO_INFO;
     if (!isPlainObject(answer) || Object.keys(answer).join() !== "info") return { refusal: answer };
     const { info } = answer as MemberOptions;
-    if (action !== "subscribe" || this.#hasEnded) return { grant: {} };
-    try {
-      return { grant: { info: this.#serving.channels.infoEncoder.encode({ info }) } };
-    } catch (infoError) {
-      return { infoError };
-    }
+    if (action !== "subscribe" || this.#hasEnded) return NO_INFO;
+    return this.#serving.channels.infoEncoder.encode(info, this);
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

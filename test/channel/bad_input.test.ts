@@ -93,7 +93,7 @@ describe("a member's info", () => {
     for (const depth of [512, 100_000]) expect(() => infoOf({ info: nested(depth) })).toThrow("at most 1024");
   });
 
-  test("each info is checked as soon as authorize returns it, even if other answers are waiting", async () => {
+  test("an info does not wait for its check behind other answers of authorize", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
     const { serving } = node.cluster;
@@ -132,26 +132,59 @@ describe("a member's info", () => {
 
   test.each([[2, 2_000], [50, 10_000]])(
     "an oversized object that took %i ms to measure is remembered for %i ms",
-    (checkMs, rememberedMs) => {
+    async (checkMs, rememberedMs) => {
       let now = 0, text = "x".repeat(2_000);
-      const encoder = new InfoEncoder({ now: () => now });
+      const encoder = new InfoEncoder({ ...systemClock, now: () => now });
       const info = { toJSON: () => (now += checkMs, text) };
-      expect(() => encoder.encode({ info })).toThrow("at least 2001");
+      expect(await encoder.encode(info, {})).toMatchObject({ error: { code: "too-large" } });
       text = "Ann";
-      now += rememberedMs - 1;
-      expect(() => encoder.encode({ info })).toThrow("at most 1024");
-      now += 1;
-      expect(encoder.encode({ info })).toBe('"Ann"');
+      now = rememberedMs - 1;
+      expect(await encoder.encode(info, {})).toMatchObject({ error: { code: "too-large" } });
+      now = rememberedMs;
+      expect(await encoder.encode(info, {})).toEqual({ text: '"Ann"' });
     },
   );
 
-  test("a small object inside an oversized info is not remembered as oversized", () => {
-    let now = 0;
-    const encoder = new InfoEncoder({ now: () => now++ });
-    const team = { name: "x".repeat(600) };
-    expect(() => encoder.encode({ info: ["x".repeat(600), team] })).toThrow("at most 1024");
-    expect(encoder.encode({ info: team })).toBe(JSON.stringify(team));
+  test("a cached oversized object is measured at most twice, whatever surrounds it", async () => {
+    let scans = 0;
+    const encoder = new InfoEncoder({ ...systemClock, now: () => scans * 20 });
+    const wide = Object.fromEntries(Array.from({ length: 2_000 }, (_, index) => [index, 0]));
+    const cached = new Proxy(wide, { ownKeys: (target) => (scans++, Reflect.ownKeys(target)) });
+    for (let length = 1_000; length > 0; length -= 10) {
+      const info = ["x".repeat(length), { toJSON: () => cached }];
+      expect(await encoder.encode(info, {})).toMatchObject({ error: { code: "too-large" } });
+    }
+    expect(scans).toBe(2);
   });
+
+  test("a small object that was part of an oversized info is still valid by itself", async () => {
+    let now = 0;
+    const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
+    const team = { name: "x".repeat(600) };
+    expect(await encoder.encode(["x".repeat(600), team], {})).toMatchObject({ error: { code: "too-large" } });
+    expect(await encoder.encode(team, {})).toEqual({ text: JSON.stringify(team) });
+  });
+
+  test("the size check stops at the limit even if each level of nesting is smaller than the limit", () => {
+    let reads = 0, info: unknown = null;
+    for (let depth = 0; depth < 100; depth++) info = [{ toJSON: () => (reads++, "x".repeat(900)) }, info];
+    expect(() => infoOf({ info })).toThrow("at most 1024");
+    expect(reads).toBe(2);
+  });
+
+  test.each([["valid", 10, 50], ["oversized", 2_000, 500]])(
+    "a burst of slow checks of %s infos is spread over turns",
+    async (_, length, turnMs) => {
+      const clock = new SimClock();
+      let spentMs = 0;
+      const encoder = new InfoEncoder({ now: () => spentMs, timer: clock.timer.bind(clock) });
+      const newInfo = () => ({ toJSON: () => (spentMs += 25, "x".repeat(length)) });
+      const results = Array.from({ length: 100 }, () => encoder.encode(newInfo(), {}));
+      expect(spentMs).toBe(turnMs);
+      await clock.advance(1_000);
+      expect(await Promise.all(results)).toHaveLength(100);
+    },
+  );
 
   test("an info is not encoded again for each channel of an identity that shares it", () => {
     function encodings(names: string[]): number {

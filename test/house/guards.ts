@@ -723,7 +723,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client with an oversized info blocks the node with a burst of subscriptions",
     file: "src/channel/member_info.ts",
-    guard: 'jsonBytesMin(info, "", { ancestors: new Set(), oversized })',
+    guard: 'jsonBytesMin(info, "", INFO_BYTES_MAX, { ancestors: [], sizes })',
     instead: "0",
     testFile: "test/channel/bad_input.test.ts",
     testName: "an oversized info is refused without being encoded to its end",
@@ -1247,8 +1247,8 @@ const GUARANTEES: readonly Guard[] = [
   {
     harm: "any truthy result of authorize allows an action",
     file: "src/server/client_rights.ts",
-    guard: "if (answer === true) return { grant: {} };",
-    instead: "if (answer) return { grant: {} };",
+    guard: "if (answer === true) return NO_INFO;",
+    instead: "if (answer) return NO_INFO;",
     testFile: "test/channel/rights.test.ts",
     testName: "a client is refused, and the node logs an error, if authorize returns an empty array",
   },
