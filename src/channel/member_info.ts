@@ -20,8 +20,13 @@ const REMEMBER_FACTOR = 1_000;
 /** The limit of that time. It is short, because the application may shrink the objects. */
 const REMEMBER_MS_MAX = 10_000;
 
-/** What `infoOf()` has returned or thrown. */
-export type EncodedInfo = { readonly text: string | undefined } | { readonly error: unknown };
+/**
+ * What `infoOf()` has returned or thrown. Holds only the code and message of an error, because on V8, the error's
+ * stack trace would keep the `info` in memory.
+ */
+export type EncodedInfo =
+  | { readonly text: string | undefined }
+  | { readonly error: Pick<FlotillaError, "code" | "message"> };
 
 /** Lower bounds for the JSON length of objects that have made an `info` too large. */
 interface KnownSizes {
@@ -62,11 +67,12 @@ export class InfoEncoder {
     };
     try {
       return { result: { text: infoOf({ info }, sizes) }, cost: this.#clock.now() - startedAt };
-    } catch (error) {
+    } catch (thrown) {
+      const { code, message } = thrown as FlotillaError;
       const ms = this.#clock.now() - startedAt;
       const until = startedAt + Math.min(ms * REMEMBER_FACTOR, REMEMBER_MS_MAX);
       for (const [object, bytesMin] of found) this.#sizes.set(object, { bytesMin, until });
-      return { result: { error }, cost: ms * REFUSAL_SHARE };
+      return { result: { error: { code, message } }, cost: ms * REFUSAL_SHARE };
     }
   }
 }

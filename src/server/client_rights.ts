@@ -1,6 +1,6 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
 import type { EncodedInfo } from "../channel/member_info.ts";
-import { describeThrown, FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
+import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
@@ -28,8 +28,11 @@ type Action = ChannelAccess["action"];
 
 export type OnRefused = (error: unknown) => void;
 
-/** The `info` of an answer that grants the right, or the answer itself if it refuses. */
-type Verdict = EncodedInfo | { readonly refusal: unknown };
+/**
+ * An answer of `authorize`, without the application's objects. `wrongAnswer` describes a refusing answer for the log.
+ * It is undefined for a regular refusal, such as `false`.
+ */
+type Verdict = EncodedInfo | typeof SKIPPED | { readonly wrongAnswer: string | undefined };
 
 const NO_INFO: Verdict = { text: undefined };
 
@@ -251,24 +254,23 @@ export class ClientRights {
       throw this.#failure(action, name, thrown);
     }
     await this.#paceAnswer(requests);
+    if (verdict === SKIPPED) {
+      throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
+    }
     if ("text" in verdict) return verdict.text === undefined ? {} : { info: verdict.text };
     if ("error" in verdict) {
       this.#serving.logger.error("refused a client: authorize returned an invalid info", {
         connectionId: this.#connectionId,
         channel: name,
-        reason: reasonOf(verdict.error),
+        reason: verdict.error.message,
       });
-      throw verdict.error;
+      throw new FlotillaError(verdict.error.code, verdict.error.message);
     }
-    const answer = verdict.refusal;
-    if (answer === SKIPPED) {
-      throw new FlotillaError("closed", `cannot ${VERBS[action]} ${shown(name)}: the connection has closed`);
-    }
-    if (answer) {
+    if (verdict.wrongAnswer !== undefined) {
       this.#serving.logger.error("refused a client: authorize must return true, false or { info }", {
         connectionId: this.#connectionId,
         channel: name,
-        returned: shown(answer),
+        returned: verdict.wrongAnswer,
       });
     }
     throw refuse("you may not do this");
@@ -315,7 +317,10 @@ export class ClientRights {
    */
   #verdictOf(action: Action, answer: unknown): Verdict | Promise<Verdict> {
     if (answer === true) return NO_INFO;
-    if (!isPlainObject(answer) || Object.keys(answer).join() !== "info") return { refusal: answer };
+    if (answer === SKIPPED) return SKIPPED;
+    if (!isPlainObject(answer) || Object.keys(answer).join() !== "info") {
+      return { wrongAnswer: answer ? shown(answer) : undefined };
+    }
     const { info } = answer as MemberOptions;
     if (action !== "subscribe" || this.#hasEnded) return NO_INFO;
     return this.#serving.channels.infoEncoder.encode(info, this);

@@ -140,3 +140,9 @@ test(
   },
   30_000,
 );
+
+test("a refused info does not stay in memory while its refusal waits behind other answers", async () => {
+  await using child = startWithGc("refused_info_memory.ts");
+  const [, kept] = await child.waitFor(/(\d+) of 30 infos/);
+  expect(Number(kept)).toBeLessThan(5);
+}, 30_000);
