@@ -50,9 +50,12 @@ export class InfoEncoder {
     this.#jobs = new PacedJobs(clock, TURN_MS);
   }
 
-  /** Like `infoOf()`. Starts synchronously if this turn has time left. Otherwise, the clients take turns. */
-  encode(info: unknown, client: object): Promise<EncodedInfo> {
-    return this.#jobs.call(() => this.#encode(info), client);
+  /**
+   * Like `infoOf()`. Starts synchronously if this turn has time left. Otherwise, the clients take turns. Omits the
+   * `info` if `isWanted` returns false when its turn comes.
+   */
+  encode(info: unknown, client: object, isWanted = (): boolean => true): Promise<EncodedInfo> {
+    return this.#jobs.call(() => this.#encode(isWanted() ? info : undefined), client);
   }
 
   #encode(info: unknown): { result: EncodedInfo; cost: number } {
@@ -116,7 +119,9 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   if (typeof value === "string") return 1 + value.length;
   if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
   if (typeof value !== "object" || value === null) return 1;
-  const known = walk.sizes?.get(value) ?? 0;
+  // `sizes` holds an object's size after its `toJSON()`, which is not called on a result of `toJSON()`.
+  const sizes = key === null && "toJSON" in value ? undefined : walk.sizes;
+  const known = sizes?.get(value) ?? 0;
   if (known > limit) return known;
   // A second measurement uses the highest limit, so that no third one is needed.
   const ownLimit = known > 0 ? INFO_BYTES_MAX : limit;
@@ -124,7 +129,7 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   const bytes = json === value
     ? objectBytesMin(value, ownLimit, walk)
     : jsonBytesMin(json, null, ownLimit, walk);
-  if (bytes > limit) walk.sizes?.set(value, bytes);
+  if (bytes > limit) sizes?.set(value, bytes);
   return bytes;
 }
 

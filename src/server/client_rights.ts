@@ -322,8 +322,8 @@ export class ClientRights {
       return { wrongAnswer: answer ? shown(answer) : undefined };
     }
     const { info } = answer as MemberOptions;
-    if (action !== "subscribe" || this.#hasEnded) return NO_INFO;
-    return this.#serving.channels.infoEncoder.encode(info, this);
+    if (action !== "subscribe") return NO_INFO;
+    return this.#serving.channels.infoEncoder.encode(info, this, () => !this.#hasEnded);
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

@@ -165,6 +165,38 @@ describe("a member's info", () => {
     expect(await encoder.encode(team, {})).toEqual({ text: JSON.stringify(team) });
   });
 
+  test("an object's size without its toJSON() is not mistaken for its size as an info", async () => {
+    let now = 0;
+    const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
+    const user = { avatar: "x".repeat(2_000), toJSON: () => "Ann" };
+    // `JSON.stringify` does not call `toJSON()` on a result of `toJSON()`.
+    expect(await encoder.encode({ toJSON: () => user }, {})).toMatchObject({ error: { code: "too-large" } });
+    expect(await encoder.encode(user, {})).toEqual({ text: '"Ann"' });
+  });
+
+  test("the waiting infos of a client are not checked after it has disconnected", async () => {
+    const sim = new SimCluster(3);
+    const node = await sim.node("a");
+    let checks = 0;
+    const { serving } = node.cluster;
+    const infoEncoder = new InfoEncoder({
+      now: () => checks * 500,
+      timer: node.clock.timer.bind(node.clock),
+    });
+    const channels = Object.create(serving.channels, { infoEncoder: { value: infoEncoder } });
+    channels.isSubscribed = () => false;
+    function toJSON(): string {
+      if (++checks === 2) rights.ended();
+      return "x".repeat(2_000);
+    }
+    const authorize = () => ({ info: { toJSON } });
+    const rights = new ClientRights({ ...serving, channels }, authorize, "eve", copyIdentity({}));
+    const results = Array.from({ length: 20 }, (_, index) => codeOf(rights.check("subscribe", `${index}`)));
+    await sim.settle(Promise.all(results));
+    expect(checks).toBe(2);
+    await sim.stop();
+  });
+
   test("the size check stops at the limit even if each level of nesting is smaller than the limit", () => {
     let reads = 0, info: unknown = null;
     for (let depth = 0; depth < 100; depth++) info = [{ toJSON: () => (reads++, "x".repeat(900)) }, info];
