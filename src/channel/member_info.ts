@@ -15,9 +15,9 @@ const TURN_MS = 50;
  * so the node must refuse such objects faster than `authorize` loads them.
  */
 const REFUSAL_SHARE = 0.1;
-/** `InfoEncoder` remembers the sizes in a refused `info` this many times as long as the refusal took. */
+/** For each millisecond that a refusal took, `InfoEncoder` remembers the measured sizes for this many milliseconds. */
 const REMEMBER_FACTOR = 1_000;
-/** The limit of that time. It is short, because the application may shrink the objects. */
+/** The maximum time for which a size is remembered. It is short, because the application may shrink the object. */
 const REMEMBER_MS_MAX = 10_000;
 
 /**
@@ -28,7 +28,7 @@ export type EncodedInfo =
   | { readonly text: string | undefined }
   | { readonly error: Pick<FlotillaError, "code" | "message"> };
 
-/** Lower bounds for the JSON length of objects that have made an `info` too large. */
+/** The minimum JSON lengths of objects that were part of an oversized `info`. */
 interface KnownSizes {
   /** Returns 0 for an unknown object. */
   get(object: object): number;
@@ -119,7 +119,8 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   if (typeof value === "string") return 1 + value.length;
   if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
   if (typeof value !== "object" || value === null) return 1;
-  // `sizes` holds an object's size after its `toJSON()`, which is not called on a result of `toJSON()`.
+  // If a result of `toJSON()` has its own `toJSON()`, `JSON.stringify` ignores that method. The object then has a
+  // different size than usual, so `sizes` does not apply.
   const sizes = key === null && "toJSON" in value ? undefined : walk.sizes;
   const known = sizes?.get(value) ?? 0;
   if (known > limit) return known;

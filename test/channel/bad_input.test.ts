@@ -93,7 +93,7 @@ describe("a member's info", () => {
     for (const depth of [512, 100_000]) expect(() => infoOf({ info: nested(depth) })).toThrow("at most 1024");
   });
 
-  test("an info does not wait for its check behind other answers of authorize", async () => {
+  test("an info is checked at once even if other answers of authorize are queued", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
     const { serving } = node.cluster;
@@ -165,7 +165,7 @@ describe("a member's info", () => {
     expect(await encoder.encode(team, {})).toEqual({ text: JSON.stringify(team) });
   });
 
-  test("an object's size without its toJSON() is not mistaken for its size as an info", async () => {
+  test("an object with toJSON() stays valid after it was refused as the result of another toJSON()", async () => {
     let now = 0;
     const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
     const user = { avatar: "x".repeat(2_000), toJSON: () => "Ann" };
