@@ -51,8 +51,9 @@ export class InfoEncoder {
   }
 
   /**
-   * Like `infoOf()`. Starts synchronously if this turn has time left. Otherwise, the clients take turns. Omits the
-   * `info` if `isWanted` returns false when its turn comes.
+   * Resolves with the JSON text of `info`, or with the reason why it is invalid. Checks it at once if this turn has
+   * time left. Otherwise, queues the check and serves the clients round-robin. Skips the check, and resolves without
+   * text, if `isWanted` returns false by then.
    */
   encode(info: unknown, client: object, isWanted = (): boolean => true): Promise<EncodedInfo> {
     return this.#jobs.call(() => this.#encode(isWanted() ? info : undefined), client);
@@ -119,8 +120,8 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   if (typeof value === "string") return 1 + value.length;
   if (value === undefined || typeof value === "function" || typeof value === "symbol") return 0;
   if (typeof value !== "object" || value === null) return 1;
-  // If a result of `toJSON()` has its own `toJSON()`, `JSON.stringify` ignores that method. The object then has a
-  // different size than usual, so `sizes` does not apply.
+  // `JSON.stringify` does not call `toJSON()` on the result of another `toJSON()`. Such an object is encoded differently
+  // here than elsewhere, so its size must not be remembered or looked up.
   const sizes = key === null && "toJSON" in value ? undefined : walk.sizes;
   const known = sizes?.get(value) ?? 0;
   if (known > limit) return known;

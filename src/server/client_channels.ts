@@ -420,7 +420,8 @@ export class ClientChannels {
     // The node may have become full while `authorize` was deciding.
     if (isNew && wish.isExtra && channels.isFull) throw this.#refuse(channel, NODE_IS_FULL);
     const isChange = isNew || info !== undefined;
-    // A renewal can complete a pending subscribe request. The limit must apply then, although `confirm` is false.
+    // A renewal has `confirm` set to false, but it can complete a subscribe request that is still pending. The limit on
+    // waits for peers must also apply to such a request.
     const isRequested = confirm || (isNew && !this.#rights.isGiven(channel));
     if (isChange && isRequested && this.#peerWaits?.isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
     const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {

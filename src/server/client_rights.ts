@@ -29,8 +29,8 @@ type Action = ChannelAccess["action"];
 export type OnRefused = (error: unknown) => void;
 
 /**
- * An answer of `authorize`, without the application's objects. `wrongAnswer` describes a refusing answer for the log.
- * It is undefined for a regular refusal, such as `false`.
+ * The outcome of an `authorize` call. Holds no reference to the answer, which can take megabytes. For a refusal,
+ * `wrongAnswer` is undefined if the answer was falsy. Otherwise, it describes the invalid answer for the log.
  */
 type Verdict = EncodedInfo | typeof SKIPPED | { readonly wrongAnswer: string | undefined };
 
@@ -244,10 +244,10 @@ export class ClientRights {
     const authorize = this.#authorize;
     let verdict: Verdict;
     try {
-      // Copying the identity and the answer runs their getters, which may throw.
+      // Reading the identity and the answer runs their getters, which may throw.
       const identity = withConnectionId(this.#identity, this.#connectionId);
       const decide = (): unknown => authorize({ identity, kind: "channel", name, action });
-      // No variable of this function may hold the answer while it waits, because an `info` can take megabytes.
+      // Do not store the answer in a local variable: it would stay in memory during `#paceAnswer()`.
       verdict = await this.#inTurn(action, name, decide).then((answer) => this.#verdictOf(action, answer));
     } catch (thrown) {
       await this.#paceAnswer(requests);

@@ -165,7 +165,7 @@ describe("a member's info", () => {
     expect(await encoder.encode(team, {})).toEqual({ text: JSON.stringify(team) });
   });
 
-  test("an object with toJSON() stays valid after it was refused as the result of another toJSON()", async () => {
+  test("a valid info is accepted even if it was too large when another toJSON() returned it", async () => {
     let now = 0;
     const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
     const user = { avatar: "x".repeat(2_000), toJSON: () => "Ann" };
@@ -1553,7 +1553,7 @@ describe("a node on which too many channel requests wait", () => {
     await sim.stop();
   });
 
-  test("a renewal does not let a pending subscription bypass the limit of 2,000 that wait for a peer", async () => {
+  test("a renewal does not let a pending subscription bypass the limit on subscriptions that wait for a peer", async () => {
     const { sim, node } = await withSilentPeer();
     const eve = clientOf(
       node,
