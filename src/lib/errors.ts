@@ -121,7 +121,8 @@ export function describeThrown(thrown: unknown): { readonly reason: string; read
 export function shown(value: unknown): string {
   // Ignores the object's own `toString`: in an object from another process, it may not be a function.
   const plain = typeof value === "object" && value !== null ? Object.prototype.toString.call(value) : value;
-  const text = typeof plain === "string" && plain === value ? JSON.stringify(plain) : String(plain);
+  // Cuts a string before encoding it. On V8, a slice of the encoded text would keep the whole text in memory.
+  const text = typeof value === "string" ? JSON.stringify(value.slice(0, 80)) : String(plain);
   // The cut may split a surrogate pair. Drops the remaining half, because strict JSON parsers reject it.
   return text.length <= 80 ? text : `${text.slice(0, 77).replace(/[\ud800-\udbff]$/, "")}...`;
 }

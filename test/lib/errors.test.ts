@@ -24,6 +24,18 @@ test("shown() does not split an emoji when it shortens a value", () => {
   expect(shown("🚀".repeat(50))).toBe(`"${"🚀".repeat(38)}...`);
 });
 
+test("shown() encodes only the start of a long string", () => {
+  const { stringify } = JSON;
+  let encoded = 0;
+  JSON.stringify = (text: string) => (encoded += text.length, stringify(text));
+  try {
+    expect(shown("x".repeat(1_000_000))).toBe(`"${"x".repeat(76)}...`);
+  } finally {
+    JSON.stringify = stringify;
+  }
+  expect(encoded).toBeLessThan(100);
+});
+
 test("line breaks in an error's cause cannot forge lines in the default logger's output", () => {
   const { error: original } = console;
   const lines: string[] = [];
