@@ -122,7 +122,7 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   if (typeof value !== "object" || value === null) return 1;
   // `JSON.stringify` does not call `toJSON()` on the result of another `toJSON()`. Such an object is encoded differently
   // here than elsewhere, so its size must not be remembered or looked up.
-  const sizes = key === null && "toJSON" in value ? undefined : walk.sizes;
+  const sizes = key === null && hasToJson(value) ? undefined : walk.sizes;
   const known = sizes?.get(value) ?? 0;
   if (known > limit) return known;
   // A second measurement uses the highest limit, so that no third one is needed.
@@ -158,9 +158,11 @@ function objectBytesMin(object: object, limit: number, walk: Walk): number {
 
 /** Applies `toJSON()` as `JSON.stringify` does. Skips a Buffer, whose `toJSON()` would copy all its bytes. */
 function jsonValueOf(value: object, key: string | number): unknown {
-  if (ArrayBuffer.isView(value)) return value;
-  const { toJSON } = value as { toJSON?: unknown };
-  return typeof toJSON === "function" ? toJSON.call(value, String(key)) : value;
+  return hasToJson(value) && !ArrayBuffer.isView(value) ? value.toJSON(String(key)) : value;
+}
+
+function hasToJson(value: object): value is { toJSON(key: string): unknown } {
+  return typeof (value as { toJSON?: unknown }).toJSON === "function";
 }
 
 function infoTooLarge(bytes: string): FlotillaError {

@@ -157,6 +157,15 @@ describe("a member's info", () => {
     expect(scans).toBe(2);
   });
 
+  test("a cached oversized object is remembered even if it has a data property named toJSON", async () => {
+    let scans = 0;
+    const encoder = new InfoEncoder({ ...systemClock, now: () => scans * 20 });
+    const profile = { toJSON: 1, about: "x".repeat(2_000) };
+    const cached = new Proxy(profile, { ownKeys: (target) => (scans++, Reflect.ownKeys(target)) });
+    for (let count = 0; count < 10; count++) await encoder.encode({ toJSON: () => cached }, {});
+    expect(scans).toBe(1);
+  });
+
   test("a small object that was part of an oversized info is still valid by itself", async () => {
     let now = 0;
     const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
