@@ -137,6 +137,7 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
 
 function objectBytesMin(object: object, limit: number, walk: Walk): number {
   if (object instanceof String) return 1 + object.length;
+  if (isRawJson(object)) return object.rawJSON.length;
   if (ArrayBuffer.isView(object)) return 1 + ((object as Uint8Array).length ?? 0);
   if (walk.ancestors.includes(object)) return 1;
   let bytes = 1;
@@ -163,6 +164,11 @@ function jsonValueOf(value: object, key: string | number): unknown {
 
 function hasToJson(value: object): value is { toJSON(key: string): unknown } {
   return typeof (value as { toJSON?: unknown }).toJSON === "function";
+}
+
+/** Whether `value` comes from `JSON.rawJSON()`, for which TypeScript has no types yet. */
+function isRawJson(value: object): value is { readonly rawJSON: string } {
+  return (JSON as { isRawJSON?(value: unknown): boolean }).isRawJSON?.(value) === true;
 }
 
 function infoTooLarge(bytes: string): FlotillaError {

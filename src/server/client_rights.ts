@@ -318,11 +318,12 @@ export class ClientRights {
   #verdictOf(action: Action, answer: unknown): Verdict | Promise<Verdict> {
     if (answer === true) return NO_INFO;
     if (answer === SKIPPED) return SKIPPED;
-    if (!isPlainObject(answer) || Object.keys(answer).join() !== "info") {
+    // Tests for `info` first, because listing the properties of a large object is slow.
+    if (!isPlainObject(answer) || !("info" in answer) || Object.keys(answer).join() !== "info") {
       return { wrongAnswer: answer ? shown(answer) : undefined };
     }
     const { info } = answer as MemberOptions;
-    if (action !== "subscribe") return NO_INFO;
+    if (action !== "subscribe" || this.#hasEnded) return NO_INFO;
     return this.#serving.channels.infoEncoder.encode(info, this, () => !this.#hasEnded);
   }
 

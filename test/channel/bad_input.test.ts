@@ -87,6 +87,12 @@ describe("a member's info", () => {
     expect(infoOf({ info: new String("x".repeat(1_022)) })).toHaveLength(1_024);
   });
 
+  test("the size check measures a JSON.rawJSON() value by its text", () => {
+    const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
+    expect(infoOf({ info: rawJSON("1".repeat(1_024)) })).toHaveLength(1_024);
+    expect(() => infoOf({ info: rawJSON("1".repeat(1_025)) })).toThrow("at least 1025");
+  });
+
   test("an info can be nested as deeply as its size allows, and a deeper one is too large", () => {
     const nested = (depth: number): unknown => Array.from({ length: depth }).reduce((inner) => [inner], 10);
     expect(infoOf({ info: nested(511) })).toHaveLength(1_024);
@@ -203,6 +209,29 @@ describe("a member's info", () => {
     const results = Array.from({ length: 20 }, (_, index) => codeOf(rights.check("subscribe", `${index}`)));
     await sim.settle(Promise.all(results));
     expect(checks).toBe(2);
+    await sim.stop();
+  });
+
+  test("an info is not queued if authorize returns it after the client has disconnected", async () => {
+    const sim = new SimCluster(3);
+    const { serving } = (await sim.node("a")).cluster;
+    let queued = 0;
+    serving.channels.infoEncoder.encode = () => (queued++, Promise.resolve({ text: undefined }));
+    const authorize = () => (rights.ended(), { info: "Eve" });
+    const rights: ClientRights = new ClientRights(serving, authorize, "eve", copyIdentity({}));
+    await sim.settle(rights.check("subscribe", "room"));
+    expect(queued).toBe(0);
+    await sim.stop();
+  });
+
+  test("an answer of authorize that lacks info is refused without listing its properties", async () => {
+    const sim = new SimCluster(3);
+    const { serving } = (await sim.node("a")).cluster;
+    let scans = 0;
+    const record = new Proxy({ name: "Eve" }, { ownKeys: (target) => (scans++, Reflect.ownKeys(target)) });
+    const rights = new ClientRights(serving, () => record as never, "eve", copyIdentity({}));
+    expect(await sim.settle(codeOf(rights.check("subscribe", "room")))).toBe("unauthorized");
+    expect(scans).toBe(0);
     await sim.stop();
   });
 
