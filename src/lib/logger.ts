@@ -1,4 +1,7 @@
-/** Receives log lines. `fields` has no nested objects and contains neither secrets nor payloads. */
+/**
+ * Receives log lines. `fields` has no nested objects and contains neither secrets nor payloads. The methods must not
+ * throw or return a promise that rejects, because Flotilla does not catch their errors.
+ */
 export interface Logger {
   debug(message: string, fields?: LogFields): void;
   info(message: string, fields?: LogFields): void;
