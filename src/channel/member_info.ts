@@ -99,7 +99,8 @@ export function infoOf(options: MemberOptions, sizes?: KnownSizes): string | und
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable");
   }
   const bytes = utf8Length(text);
-  if (bytes <= INFO_BYTES_MAX) return text;
+  // `JSON.rawJSON()` can insert a lone surrogate, which other nodes would receive as U+FFFD.
+  if (bytes <= INFO_BYTES_MAX) return text.toWellFormed();
   throw infoTooLarge(`${bytes}`);
 }
 

@@ -93,6 +93,11 @@ describe("a member's info", () => {
     expect(() => infoOf({ info: rawJSON("1".repeat(1_025)) })).toThrow("at least 1025");
   });
 
+  test("a lone surrogate in a JSON.rawJSON() value is replaced, as it would be on the way to other nodes", () => {
+    const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
+    expect(infoOf({ info: rawJSON('"\ud800"') })).toBe('"\ufffd"');
+  });
+
   test("an info can be nested as deeply as its size allows, and a deeper one is too large", () => {
     const nested = (depth: number): unknown => Array.from({ length: depth }).reduce((inner) => [inner], 10);
     expect(infoOf({ info: nested(511) })).toHaveLength(1_024);
