@@ -123,6 +123,9 @@ export interface Channel {
    * this call resolves with true. To end the new subscription, call `remove` again after this node has
    * learned of the new socket. If the client reconnects during five attempts in a row, the call rejects with `timeout`.
    *
+   * If the client reconnects or is registered again during the call, this node repeats the request, and returns only
+   * the last result. The call can then resolve with false although its first attempt has ended a subscription.
+   *
    * To keep a client out, do two things before you call `remove`: make `authorize` refuse the subscription,
    * and omit the channel from the `channels` of the client's identity. Also await any pending `add()` of this
    * connection: if the client reconnects before `add()` resolves, `add()` subscribes the new socket, too.

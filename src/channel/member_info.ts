@@ -114,6 +114,7 @@ interface Walk {
 /**
  * Returns a lower bound for the length of `value` as JSON, and stops counting above `limit`. A replacer for
  * `JSON.stringify` could do this too, but would make each valid `info` several times as slow.
+ * Counts the elements of a typed array even if its `toJSON()` returns less: see `jsonValueOf()`.
  *
  * `key` is the value's name or index in its parent. It is null if the value is a result of `toJSON()`.
  */
@@ -158,7 +159,7 @@ function objectBytesMin(object: object, limit: number, walk: Walk): number {
   return bytes;
 }
 
-/** Applies `toJSON()` as `JSON.stringify` does. Skips a Buffer, whose `toJSON()` would copy all its bytes. */
+/** Applies `toJSON()` as `JSON.stringify` does. Skips typed arrays, because that of a Buffer copies all its bytes. */
 function jsonValueOf(value: object, key: string | number): unknown {
   return hasToJson(value) && !ArrayBuffer.isView(value) ? value.toJSON(String(key)) : value;
 }
