@@ -159,7 +159,7 @@ function objectBytesMin(object: object, limit: number, walk: Walk): number {
   return bytes;
 }
 
-/** Applies `toJSON()` as `JSON.stringify` does. Skips typed arrays, because that of a Buffer copies all its bytes. */
+/** Applies `toJSON()` as `JSON.stringify` does. Skips typed arrays, because a Buffer's `toJSON()` copies every byte. */
 function jsonValueOf(value: object, key: string | number): unknown {
   return hasToJson(value) && !ArrayBuffer.isView(value) ? value.toJSON(String(key)) : value;
 }

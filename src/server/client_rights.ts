@@ -318,7 +318,7 @@ export class ClientRights {
   #verdictOf(action: Action, answer: unknown): Verdict | Promise<Verdict> {
     if (answer === true) return NO_INFO;
     if (answer === SKIPPED) return SKIPPED;
-    // Tests for `info` first, because listing the properties of a large object is slow.
+    // Checks for `info` first, because listing the properties of a large object is slow.
     if (!isPlainObject(answer) || !("info" in answer) || Object.keys(answer).join() !== "info") {
       return { wrongAnswer: answer ? shown(answer) : undefined };
     }
