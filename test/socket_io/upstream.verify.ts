@@ -53,13 +53,21 @@ test("the adapter passes all tests that Socket.IO has for adapters", async () =>
   const tests = replaced(textOf("cluster-adapter.ts"), /^class EventEmitterAdapter .*?^}$/gms, ADAPTER, 1);
   const atOnce = /(\(serverSockets\[1\]\.id\)\.sockets(?:Join|Leave)\("room3"\);)/g;
   folder.write("test/cluster-adapter.ts", replaced(tests, atOnce, "$1 await sleep();", 2));
+  // A garbage collection can take 30 of the 50 ms that two tests allow, so collect between the tests.
+  folder.write("hooks.js", "exports.mochaHooks = { beforeEach: () => gc() };");
 
   const install = ["install", "--no-audit", "--no-fund", "--prefer-offline", "--no-save", ...PACKAGES];
   const installed = await runChild("npm", install, { cwd: folder.path, timeoutMs: TIMEOUT_MS });
   expect(installed).toMatchObject({ code: 0 });
   const nodes = pathToFileURL(join(ROOT, "test/socket_io/upstream_nodes.ts")).href;
-  const mocha = ["node_modules/mocha/bin/mocha.js", "--exit", "test/cluster-adapter.ts"];
-  const ran = await runChild(programOf("node"), ["--import", "tsx", "--import", nodes, ...mocha], {
+  const mocha = [
+    "node_modules/mocha/bin/mocha.js",
+    "--require=./hooks.js",
+    "--exit",
+    "test/cluster-adapter.ts",
+  ];
+  const flags = ["--expose-gc", "--import", "tsx", "--import", nodes];
+  const ran = await runChild(programOf("node"), [...flags, ...mocha], {
     cwd: folder.path,
     timeoutMs: TIMEOUT_MS,
   });

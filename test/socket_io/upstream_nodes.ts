@@ -2,7 +2,11 @@
  * Preloaded into the process that runs Socket.IO's own tests (see upstream.verify.ts). Starts three nodes,
  * and provides `adapterFor()`, with which those tests create their adapters.
  */
-import net from "node:net";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import net, { type AddressInfo } from "node:net";
+import { join } from "node:path";
+import process from "node:process";
 import type { Clock, Timer } from "../../src/lib/clock.ts";
 import { type AdapterCluster, createAdapter, type SocketIoNamespace } from "../../src/socket_io/mod.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";
@@ -92,3 +96,28 @@ function adapterFor(namespace: SocketIoNamespace & { readonly server: unknown })
 }
 
 Object.assign(globalThis, { adapterFor });
+
+// The tests have their own copy of Socket.IO, in the working directory.
+const load = createRequire(join(process.cwd(), "package.json"));
+const { Server } = load("socket.io") as typeof import("socket.io");
+const { io: connect } = load("socket.io-client") as typeof import("socket.io-client");
+
+/** Starts a Socket.IO server on `node`, with one client that acknowledges each `warm-up` event. */
+async function serveOneClient(node: WatchedNode) {
+  const http = createServer();
+  const server = new Server(http, { adapter: node.createAdapter });
+  await new Promise<void>((resolve) => http.listen(resolve));
+  const client = connect(`http://127.0.0.1:${(http.address() as AddressInfo).port}`);
+  client.on("warm-up", (acknowledge: (value: number) => void) => acknowledge(1));
+  await new Promise((resolve) => server.once("connection", resolve));
+  return { server, client };
+}
+
+// Two tests allow 50 ms for a broadcast with acknowledgements, while three nodes, servers and clients share this
+// thread. Code that runs for the first time needs nearly all of that time, so run it before the tests start.
+for (let round = 0; round < 30; round++) {
+  const pairs = await Promise.all(nodes.map(serveOneClient));
+  await Promise.all(pairs.map(({ server }) => server.timeout(10_000).emitWithAck("warm-up")));
+  for (const { client } of pairs) client.disconnect();
+  await Promise.all(pairs.map(({ server }) => server.close()));
+}
