@@ -206,7 +206,7 @@ export interface RouteOptions {
   ) => Identity | null | Promise<Identity | null>;
   /**
    * Decides whether a client may subscribe to a channel, publish in it, or list its members. Returns true or
-   * false. To allow `subscribe`, it can also return `{ info }`, which other clients see as the member's info.
+   * false. `{ info }` allows any action, like true. For `subscribe`, other clients see it as the member's info.
    * The client is refused if the function returns anything else, throws, or takes more than 10 s.
    *
    * Identify the client only by `identity`. An `AsyncLocalStorage` may hold another client's context here.
@@ -217,7 +217,9 @@ export interface RouteOptions {
    * reconnects.
    *
    * If `remove()` or a renewal happens while the function is deciding, the server calls it again for the same
-   * request. So the function should not call `remove()` itself.
+   * request. So the function should not call `remove()` itself. If the answers are still outdated 10 s after the
+   * first outdated one, the request fails as if the function had timed out. This can happen if the function takes
+   * several seconds, because a client renews its credentials repeatedly before they expire.
    *
    * If the function runs for 100 ms in one turn of the event loop, further calls wait for later turns, and the
    * clients take turns. The wait does not count towards the 10 s. The server cannot spread the work after an `await`.
