@@ -36,9 +36,9 @@ interface KnownSizes {
 }
 
 /**
- * Encodes the `info` that `authorize` returns. Refusing an object with 60,000 properties takes about 14 ms. If the
- * application caches such an object, a client can make `authorize` return it a thousand times in one turn of the event
- * loop. So this class remembers the size of such objects for a while.
+ * Encodes the `info` that `authorize` or `authenticate` returns. Refusing an object with 60,000 properties takes about
+ * 14 ms. If the application caches such an object, a client can make the node check it a thousand times in one turn of
+ * the event loop. So this class remembers the size of such objects for a while.
  */
 export class InfoEncoder {
   readonly #clock: Pick<Clock, "now">;
@@ -56,10 +56,11 @@ export class InfoEncoder {
    * text, if `isWanted` returns false by then.
    */
   encode(info: unknown, client: object, isWanted = (): boolean => true): Promise<EncodedInfo> {
-    return this.#jobs.call(() => this.#encode(isWanted() ? info : undefined), client);
+    return this.#jobs.call(() => this.#encodeWithCost(isWanted() ? info : undefined), client);
   }
 
-  #encode(info: unknown): { result: EncodedInfo; cost: number } {
+  /** Like `encode()`, but never waits, and throws if `info` is invalid. */
+  encodeNow(info: unknown): string | undefined {
     const startedAt = this.#clock.now();
     const found: [object, number][] = [];
     const sizes: KnownSizes = {
@@ -70,13 +71,22 @@ export class InfoEncoder {
       set: (object, bytesMin) => void found.push([object, bytesMin]),
     };
     try {
-      return { result: { text: infoOf({ info }, sizes) }, cost: this.#clock.now() - startedAt };
+      return infoOf({ info }, sizes);
     } catch (thrown) {
-      const { code, message } = thrown as FlotillaError;
       const ms = this.#clock.now() - startedAt;
       const until = startedAt + Math.min(ms * REMEMBER_FACTOR, REMEMBER_MS_MAX);
       for (const [object, bytesMin] of found) this.#sizes.set(object, { bytesMin, until });
-      return { result: { error: { code, message } }, cost: ms * REFUSAL_SHARE };
+      throw thrown;
+    }
+  }
+
+  #encodeWithCost(info: unknown): { result: EncodedInfo; cost: number } {
+    const startedAt = this.#clock.now();
+    try {
+      return { result: { text: this.encodeNow(info) }, cost: this.#clock.now() - startedAt };
+    } catch (thrown) {
+      const { code, message } = thrown as FlotillaError;
+      return { result: { error: { code, message } }, cost: (this.#clock.now() - startedAt) * REFUSAL_SHARE };
     }
   }
 }

@@ -141,6 +141,18 @@ describe("a member's info", () => {
     expect(checks).toBe(1);
   });
 
+  test("a cached oversized object is measured once if many identities contain it", async () => {
+    let checks = 0;
+    const clock = { ...systemClock, now: () => systemClock.now() + checks * 20 };
+    const user = { toJSON: () => "x".repeat(2_000 + checks++) };
+    await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger, clock });
+    const admit = (info: unknown) =>
+      admissionOf({ channels: { room: { info } } }, null, node.cluster.serving);
+    for (let count = 0; count < 10; count++) expect(admit({ user })).toMatchObject({ admitted: false });
+    expect(admit("Ann")).toMatchObject({ identity: { channels: { room: { info: '"Ann"' } } } });
+    expect(checks).toBe(1);
+  });
+
   test.each([[2, 2_000], [50, 10_000]])(
     "an oversized object that took %i ms to measure is remembered for %i ms",
     async (checkMs, rememberedMs) => {
