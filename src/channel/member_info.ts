@@ -19,6 +19,11 @@ const REFUSAL_SHARE = 0.1;
 const REMEMBER_FACTOR = 1_000;
 /** The maximum time for which a size is remembered. It is short, because the application may shrink the object. */
 const REMEMBER_MS_MAX = 10_000;
+/**
+ * Only the sizes of this many outer levels are remembered. Storing all levels of a deeply nested `info` would take
+ * longer than measuring them.
+ */
+const REMEMBER_LEVELS_MAX = 32;
 
 /**
  * What `infoOf()` has returned or thrown. Holds only the code and message of an error, because on V8, the error's
@@ -143,7 +148,7 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   const bytes = json === value
     ? objectBytesMin(value, ownLimit, walk)
     : jsonBytesMin(json, null, ownLimit, walk);
-  if (bytes > limit) sizes?.set(value, bytes);
+  if (bytes > limit && walk.ancestors.length < REMEMBER_LEVELS_MAX) sizes?.set(value, bytes);
   return bytes;
 }
 

@@ -189,6 +189,23 @@ describe("a member's info", () => {
     expect(scans).toBe(1);
   });
 
+  test("only the outer levels of a deeply nested info are remembered", async () => {
+    let now = 0, scans = 0;
+    const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
+    const levels: unknown[] = ["x".repeat(2_000)];
+    for (let depth = 0; depth < 500; depth++) {
+      levels.unshift(
+        new Proxy({ "": levels[0] }, { ownKeys: (target) => (scans++, Reflect.ownKeys(target)) }),
+      );
+    }
+    await encoder.encode(levels[0], {});
+    scans = 0;
+    await encoder.encode([levels[10]], {});
+    expect(scans).toBe(0);
+    await encoder.encode(levels[400], {});
+    expect(scans).toBe(100);
+  });
+
   test("a small object that was part of an oversized info is still valid by itself", async () => {
     let now = 0;
     const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
