@@ -62,8 +62,8 @@ export interface ChannelPublishOptions extends PublishOptions {
 
 export interface MemberOptions {
   /**
-   * Member metadata that is visible to others, for example `{ name: "Ann" }`: a JSON value of at most 1 KiB.
-   * Default null.
+   * Member metadata that is visible to others, for example `{ name: "Ann" }`: a JSON value of at most 1 KiB,
+   * nested at most 32 levels deep. Default null.
    */
   readonly info?: unknown;
 }
@@ -103,7 +103,7 @@ export interface Channel {
    * The client may also ask for the same channel, with `subscribe()` or through the `channels` of its
    * identity. If `authorize` then refuses the client, the connection leaves the channel despite `add()`.
    * An `info` from `authorize` or the identity replaces the `info` of `add()` when the client first subscribes, and
-   * when it renews its credentials.
+   * when it renews its credentials. If a renewal withdraws such an `info`, the member's `info` becomes null.
    *
    * If `remove()` interrupts a client's `subscribe()`, the SDK unsubscribes. This also undoes an `add()` that follows
    * within one round trip to the client. To change a member's `info`, call `add()` without `remove()`.

@@ -8,6 +8,8 @@ import type { MemberOptions } from "./contract.ts";
 
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */
 export const INFO_BYTES_MAX = 1_024;
+/** The maximum nesting of an `info`. The time for measuring and encoding it grows with the square of its depth. */
+const INFO_DEPTH_MAX = 32;
 /** How long the node may spend on encoding `info` in one turn of the event loop. */
 const TURN_MS = 50;
 /**
@@ -19,11 +21,6 @@ const REFUSAL_SHARE = 0.1;
 const REMEMBER_FACTOR = 1_000;
 /** The maximum time for which a size is remembered. It is short, because the application may shrink the object. */
 const REMEMBER_MS_MAX = 10_000;
-/**
- * Only the sizes of this many outer levels are remembered. Storing all levels of a deeply nested `info` would take
- * longer than measuring them.
- */
-const REMEMBER_LEVELS_MAX = 32;
 
 /**
  * What `infoOf()` has returned or thrown. Holds only the code and message of an error, because on V8, the error's
@@ -101,15 +98,20 @@ export function infoOf(options: MemberOptions, sizes?: KnownSizes): string | und
   checkObject(options);
   const { info } = options;
   if (info === undefined) return undefined;
+  const walk: Walk = { ancestors: [], sizes, isTooDeep: false };
   let bytesMin: number, text: string | undefined;
   try {
     // One client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
-    bytesMin = jsonBytesMin(info, "", INFO_BYTES_MAX, { ancestors: [], sizes });
-    if (bytesMin <= INFO_BYTES_MAX) text = JSON.stringify(info);
+    bytesMin = jsonBytesMin(info, "", INFO_BYTES_MAX, walk);
+    if (bytesMin <= INFO_BYTES_MAX && !walk.isTooDeep) text = JSON.stringify(info);
   } catch (cause) {
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
   }
   if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
+  if (walk.isTooDeep) {
+    const rule = `info may have at most ${INFO_DEPTH_MAX} levels of nested objects and arrays`;
+    throw new FlotillaError("too-large", `cannot subscribe: ${rule}`);
+  }
   if (text === undefined) {
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable");
   }
@@ -124,6 +126,8 @@ interface Walk {
   /** The objects that contain the current value. */
   readonly ancestors: object[];
   readonly sizes: KnownSizes | undefined;
+  /** Whether an object was skipped because of `INFO_DEPTH_MAX`. */
+  isTooDeep: boolean;
 }
 
 /**
@@ -148,7 +152,7 @@ function jsonBytesMin(value: unknown, key: string | number | null, limit: number
   const bytes = json === value
     ? objectBytesMin(value, ownLimit, walk)
     : jsonBytesMin(json, null, ownLimit, walk);
-  if (bytes > limit && walk.ancestors.length < REMEMBER_LEVELS_MAX) sizes?.set(value, bytes);
+  if (bytes > limit) sizes?.set(value, bytes);
   return bytes;
 }
 
@@ -157,6 +161,11 @@ function objectBytesMin(object: object, limit: number, walk: Walk): number {
   if (isRawJson(object)) return object.rawJSON.length;
   if (ArrayBuffer.isView(object)) return 1 + ((object as Uint8Array).length ?? 0);
   if (walk.ancestors.includes(object)) return 1;
+  if (walk.ancestors.length === INFO_DEPTH_MAX) {
+    // The measurement continues, so that a large object around this one is still remembered.
+    walk.isTooDeep = true;
+    return 1;
+  }
   let bytes = 1;
   walk.ancestors.push(object);
   if (Array.isArray(object)) {

@@ -56,6 +56,11 @@ async function useUpBurst(sim: SimCluster, node: SimClusterNode, id: string, byt
   await sim.clock.advance(SLOW_MS);
 }
 
+/** Wraps `value` in `depth` arrays. */
+function nested(depth: number, value: unknown): unknown {
+  return Array.from({ length: depth }).reduce((inner) => [inner], value);
+}
+
 describe("a member's info", () => {
   test("an oversized info is refused without being encoded to its end", () => {
     const long = "x".repeat(1_000_000);
@@ -98,10 +103,11 @@ describe("a member's info", () => {
     expect(infoOf({ info: rawJSON('"\ud800"') })).toBe('"\ufffd"');
   });
 
-  test("an info can be nested as deeply as its size allows, and a deeper one is too large", () => {
-    const nested = (depth: number): unknown => Array.from({ length: depth }).reduce((inner) => [inner], 10);
-    expect(infoOf({ info: nested(511) })).toHaveLength(1_024);
-    for (const depth of [512, 100_000]) expect(() => infoOf({ info: nested(depth) })).toThrow("at most 1024");
+  test("an info can be nested 32 levels deep, and a deeper one is refused", () => {
+    expect(infoOf({ info: nested(32, 10) })).toHaveLength(66);
+    for (const depth of [33, 511, 100_000]) {
+      expect(() => infoOf({ info: nested(depth, 10) })).toThrow("at most 32 levels");
+    }
   });
 
   test("an info is checked at once even if other answers of authorize are queued", async () => {
@@ -189,21 +195,21 @@ describe("a member's info", () => {
     expect(scans).toBe(1);
   });
 
-  test("only the outer levels of a deeply nested info are remembered", async () => {
-    let now = 0, scans = 0;
+  test("an object that was nested too deeply in one info is still valid by itself", async () => {
+    let now = 0;
     const encoder = new InfoEncoder({ ...systemClock, now: () => now++ });
-    const levels: unknown[] = ["x".repeat(2_000)];
-    for (let depth = 0; depth < 500; depth++) {
-      levels.unshift(
-        new Proxy({ "": levels[0] }, { ownKeys: (target) => (scans++, Reflect.ownKeys(target)) }),
-      );
-    }
-    await encoder.encode(levels[0], {});
-    scans = 0;
-    await encoder.encode([levels[10]], {});
-    expect(scans).toBe(0);
-    await encoder.encode(levels[400], {});
-    expect(scans).toBe(100);
+    const inner = nested(32, 10);
+    expect(await encoder.encode([inner], {})).toMatchObject({ error: { code: "too-large" } });
+    expect(await encoder.encode(inner, {})).toEqual({ text: JSON.stringify(inner) });
+  });
+
+  test("a cached oversized object is remembered even if it is also nested too deeply", async () => {
+    let scans = 0;
+    const encoder = new InfoEncoder({ ...systemClock, now: () => scans * 20 });
+    const profile = { deep: nested(100, 10), about: "x".repeat(2_000) };
+    const cached = new Proxy(profile, { ownKeys: (target) => (scans++, Reflect.ownKeys(target)) });
+    for (let count = 0; count < 10; count++) await encoder.encode(cached, {});
+    expect(scans).toBe(1);
   });
 
   test("a small object that was part of an oversized info is still valid by itself", async () => {

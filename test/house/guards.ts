@@ -723,7 +723,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client with an oversized info blocks the node with a burst of subscriptions",
     file: "src/channel/member_info.ts",
-    guard: 'jsonBytesMin(info, "", INFO_BYTES_MAX, { ancestors: [], sizes })',
+    guard: 'jsonBytesMin(info, "", INFO_BYTES_MAX, walk)',
     instead: "0",
     testFile: "test/channel/bad_input.test.ts",
     testName: "an oversized info is refused without being encoded to its end",
