@@ -530,8 +530,10 @@ export function encodeSkipped(channel: string): Bytes {
   return withText(headed(KIND.skipped), channel);
 }
 
-export function encodePresence(channel: string, event: "join" | "leave", member: Member): Bytes {
-  return withText(headed(KIND.presence), JSON.stringify({ channel, event, member }));
+/** `member` is the JSON text of a `Member`. */
+export function encodePresence(channel: string, event: "join" | "leave", member: string): Bytes {
+  const json = `{"channel":${JSON.stringify(channel)},"event":"${event}","member":${member}}`;
+  return withText(headed(KIND.presence), json);
 }
 
 /** Decodes a frame from a node. Payloads are views of `frame`. @throws FlotillaError `malformed` */

@@ -8,7 +8,7 @@ import { NameMap } from "../lib/name_map.ts";
 import type { Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Rests } from "../lib/rests.ts";
 import type { ChannelPresence } from "./audiences.ts";
-import { withParsedInfo } from "./stored_member.ts";
+import { memberJson } from "./stored_member.ts";
 
 /**
  * After sending this many presence frames, the node yields to the event loop before it serves more clients.
@@ -117,7 +117,7 @@ export class Feeds {
       behind: new Set(),
       hasJob: false,
       stop: presence.watch((event, member) =>
-        this.#append(feed, encodePresence(name, event, withParsedInfo(member)))
+        this.#append(feed, encodePresence(name, event, memberJson(member)))
       ),
       end: { offset: 0 },
     };

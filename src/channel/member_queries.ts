@@ -8,8 +8,7 @@ import type { Links } from "../link/contract.ts";
 import type { Joined } from "../router/contract.ts";
 import type { Audiences } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
-import type { Member } from "./contract.ts";
-import { type StoredMember, withTextInfo } from "./stored_member.ts";
+import type { StoredMember } from "./stored_member.ts";
 
 /**
  * The asking node does not know the length of a list yet. So the first page is small, which lets many short lists
@@ -53,7 +52,7 @@ export interface PageQuery extends Cursor {
 }
 
 interface Page {
-  readonly members: readonly Member[];
+  readonly members: readonly StoredMember[];
   /** Null on the last page. */
   readonly next: Cursor | null;
 }
@@ -105,7 +104,7 @@ export class MemberQueries {
         const other = members.get(member.connectionId);
         // While a client moves to another node, both nodes may list its connection. The newer entry wins.
         if (other === undefined || other.joinedAt <= member.joinedAt) {
-          members.set(member.connectionId, withTextInfo(member));
+          members.set(member.connectionId, member);
         }
       }
       return page.next;
@@ -150,7 +149,7 @@ export class MemberQueries {
 
   /** Returns one page of the members that are connected to this node. Its cost is its approximate size in bytes. */
   #page({ audience, after, bytes }: PageQuery): { result: Page; cost: number } {
-    const members: Member[] = [];
+    const members: StoredMember[] = [];
     const fixedBytes = MEMBER_BYTES + utf8Length(this.#nodeId);
     let [last, cost] = [0, 0];
     for (const { connectionId, userId, info, joinedAt, number } of this.#audiences.of(audience)) {
@@ -160,8 +159,10 @@ export class MemberQueries {
         const next = { after: last, bytes: Math.min(listBytes, PAGE_BYTES_MAX) };
         return { result: { members, next }, cost };
       }
-      members.push({ connectionId, userId, info: JSON.parse(info), nodeId: this.#nodeId, joinedAt });
-      cost += fixedBytes + utf8Length(connectionId) + utf8Length(userId ?? "") + utf8Length(info);
+      members.push({ connectionId, userId, info, nodeId: this.#nodeId, joinedAt });
+      // The page is JSON, so the quotes in `info` are escaped.
+      const infoBytes = utf8Length(JSON.stringify(info));
+      cost += fixedBytes + utf8Length(connectionId) + utf8Length(userId ?? "") + infoBytes;
       last = number;
     }
     return { result: { members, next: null }, cost };

@@ -1,6 +1,9 @@
 import type { Member } from "./contract.ts";
 
-/** A member whose `info` is JSON text. A node stores members in this form, because 1 KiB can take 20 KB when parsed. */
+/**
+ * A member whose `info` is JSON text. A node stores and forwards members in this form, because 1 KiB can take 20 KB
+ * when it is parsed, and 8 MB on Bun.
+ */
 export interface StoredMember extends Member {
   readonly info: string;
 }
@@ -28,10 +31,6 @@ export function withParsedInfo(member: StoredMember): Member {
   return { ...member, info: JSON.parse(member.info) };
 }
 
-export function withTextInfo(member: Member): StoredMember {
-  return { ...member, info: JSON.stringify(member.info) };
-}
-
 /**
  * Returns `members` as a JSON array, without parsing any `info`. A result longer than `lengthMax` may be
  * incomplete, so the caller must discard it. Encoding stops early because the whole list could exceed the
@@ -47,7 +46,8 @@ export function listJson(members: readonly StoredMember[], lengthMax: number): s
   return `[${slices.join(",")}]`;
 }
 
-function memberJson({ connectionId, userId, info, nodeId, joinedAt }: StoredMember): string {
+/** Returns `member` as JSON text, without parsing its `info`. */
+export function memberJson({ connectionId, userId, info, nodeId, joinedAt }: StoredMember): string {
   // Inserts `info`, which is already JSON text, before the closing brace.
   return `${JSON.stringify({ connectionId, userId, nodeId, joinedAt }).slice(0, -1)},"info":${info}}`;
 }

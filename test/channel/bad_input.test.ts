@@ -103,6 +103,31 @@ describe("a member's info", () => {
     expect(infoOf({ info: rawJSON('"\ud800"') })).toBe('"\ufffd"');
   });
 
+  // On Bun, a short info with integer keys can take 8 MB when it is parsed. Parsing would round these digits.
+  const DIGITS = "12345678901234567891";
+
+  test("an info is not parsed on its way from another node into a member list", async () => {
+    const sim = new SimCluster(3);
+    const [a, b] = [await sim.node("a"), await sim.node("b")];
+    await sim.clock.advance(2_000);
+    b.connect("ann");
+    const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
+    await sim.settle(b.cluster.channel("room").add("ann", { info: rawJSON(DIGITS) }));
+    expect(await sim.settle(a.cluster.serving.channels.membersForHttp("room"))).toContain(DIGITS);
+    await sim.stop();
+  });
+
+  test("an info is not parsed on its way into a presence event", async () => {
+    const clock = new SimClock();
+    let sent = "";
+    const feeds = new Feeds(new Rests(clock), { used: 0, bytesMax: Infinity });
+    const { watch, emit } = fakePresence();
+    feeds.add("room", { watch }, unlimitedOutbox(clock, (bytes) => void (sent += Buffer.from(bytes))));
+    emit("join", { connectionId: "ann", userId: null, info: DIGITS, nodeId: "a", joinedAt: 0 });
+    await clock.advance(1);
+    expect(sent).toContain(DIGITS);
+  });
+
   test("an info can be nested 32 levels deep, and a deeper one is refused", () => {
     expect(infoOf({ info: nested(32, 10) })).toHaveLength(66);
     for (const depth of [33, 511, 100_000]) {

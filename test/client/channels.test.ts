@@ -399,7 +399,7 @@ describe("a `skipped` frame", () => {
 
 describe("members() ignores a `join` whose `leave` the node may have dropped", () => {
   const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
-  const join = encodePresence("room", "join", ann);
+  const join = encodePresence("room", "join", JSON.stringify(ann));
 
   /** Returns a client that has subscribed to `room` with its first request. */
   async function subscriber() {
@@ -489,11 +489,11 @@ test("the result of members() reflects the joins and leaves that arrive together
   const bob = [member("b1", "bob"), member("b2", "bob")] as const;
   const [guest, newcomer] = [member("bob", null), member("n", null)];
   const members = client.channel("room").members();
-  socket.say(encodePresence("room", "leave", ann[0]));
-  socket.say(encodePresence("room", "join", ann[0]));
+  socket.say(encodePresence("room", "leave", JSON.stringify(ann[0])));
+  socket.say(encodePresence("room", "join", JSON.stringify(ann[0])));
   socket.say(encodeReply(1, JSON.stringify([...ann, ...bob, guest])));
-  socket.say(encodePresence("room", "leave", bob[0]));
-  socket.say(encodePresence("room", "join", newcomer));
+  socket.say(encodePresence("room", "leave", JSON.stringify(bob[0])));
+  socket.say(encodePresence("room", "join", JSON.stringify(newcomer)));
   expect(await members).toEqual([...ann, guest, newcomer]);
   client.close();
 });
@@ -510,7 +510,7 @@ test.each([1, 2, 3, 4])(
     const loaded = load().then((members) => shown = members);
     socket.say(encodeReply(1, "[]"));
     for (let count = 0; count < microtasks; count++) await Promise.resolve();
-    socket.say(encodePresence("room", "join", ann));
+    socket.say(encodePresence("room", "join", JSON.stringify(ann)));
     await loaded;
     expect(shown).toEqual([ann]);
     client.close();
@@ -527,7 +527,14 @@ test.each([
   void room.unsubscribe();
   const members = room.members();
   // Node delivers all frames of a TCP chunk without running microtasks in between.
-  for (const frame of [...before, encodeReply(2, "[]"), encodePresence("room", "join", ann), ...after]) {
+  for (
+    const frame of [
+      ...before,
+      encodeReply(2, "[]"),
+      encodePresence("room", "join", JSON.stringify(ann)),
+      ...after,
+    ]
+  ) {
     socket.say(frame);
   }
   expect(await members).toEqual([ann]);
@@ -548,7 +555,7 @@ test("pending calls of members() do not each process every presence event", asyn
   // Such a burst occurs when a node dies.
   for (let index = 0; index < 100; index++) {
     const member = { connectionId: `${index}`, userId: `${index}`, info: null, nodeId: "a", joinedAt: 0 };
-    socket.say(encodePresence("room", "leave", member));
+    socket.say(encodePresence("room", "leave", JSON.stringify(member)));
   }
   await until("all events", () => leaves === 100);
   client.close();
@@ -573,8 +580,8 @@ test("members() ignores presence events from before a reconnect", async () => {
   await clock.advance(1);
   const ann: Member = { connectionId: "ann", userId: null, info: null, nodeId: "n1", joinedAt: 0 };
   const members = client.channel("room").members();
-  node.sockets[0]?.say(encodePresence("room", "leave", ann));
-  node.sockets[0]?.say(encodePresence("room", "join", { ...ann, connectionId: "bob" }));
+  node.sockets[0]?.say(encodePresence("room", "leave", JSON.stringify(ann)));
+  node.sockets[0]?.say(encodePresence("room", "join", JSON.stringify({ ...ann, connectionId: "bob" })));
   node.sockets[0]?.lose(1006);
   await clock.advance(1_000);
   node.sockets[1]?.say(encodeReply(1, JSON.stringify([ann])));
@@ -596,7 +603,7 @@ test("a list from members() omits somebody who left just before a reconnect", as
   const members = client.channel("room").members();
   slackMs = 1_000;
   node.sockets[0]?.say(encodeReply(1, JSON.stringify([ann])));
-  node.sockets[0]?.say(encodePresence("room", "leave", ann));
+  node.sockets[0]?.say(encodePresence("room", "leave", JSON.stringify(ann)));
   await clock.advance(0);
   slackMs = 0;
   node.sockets[0]?.lose(1006);

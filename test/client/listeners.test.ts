@@ -83,7 +83,7 @@ test("if two parts of an application add the same listener, each removes only it
   for (const stop of stops) {
     stop();
     stop();
-    node.sockets[0]?.say(encodePresence("news", "join", bob));
+    node.sockets[0]?.say(encodePresence("news", "join", JSON.stringify(bob)));
     await clock.advance(1);
     counts.push(calls);
   }

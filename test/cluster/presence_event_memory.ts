@@ -36,7 +36,7 @@ export const error: Promise<unknown> = room.members({ timeoutMs: 10 }).catch((th
 await clock.advance(100);
 for (let index = 0; index < 100; index++) {
   const member = { connectionId: `${index}`, userId: null, info: null, nodeId: "a", joinedAt: 0 };
-  socket.say(encodePresence("room", "join", member));
+  socket.say(encodePresence("room", "join", JSON.stringify(member)));
 }
 // A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);
