@@ -162,7 +162,7 @@ function objectBytesMin(object: object, limit: number, walk: Walk): number {
   if (ArrayBuffer.isView(object)) return 1 + ((object as Uint8Array).length ?? 0);
   if (walk.ancestors.includes(object)) return 1;
   if (walk.ancestors.length === INFO_DEPTH_MAX) {
-    // The measurement continues, so that a large object around this one is still remembered.
+    // Does not throw, so that the size of an oversized parent object is still measured and remembered.
     walk.isTooDeep = true;
     return 1;
   }

@@ -160,7 +160,7 @@ export class MemberQueries {
         return { result: { members, next }, cost };
       }
       members.push({ connectionId, userId, info, nodeId: this.#nodeId, joinedAt });
-      // The page is JSON, so the quotes in `info` are escaped.
+      // The page contains `info` as a JSON string, so its size includes the escape characters.
       const infoBytes = utf8Length(JSON.stringify(info));
       cost += fixedBytes + utf8Length(connectionId) + utf8Length(userId ?? "") + infoBytes;
       last = number;
