@@ -103,7 +103,8 @@ describe("a member's info", () => {
     expect(infoOf({ info: rawJSON('"\ud800"') })).toBe('"\ufffd"');
   });
 
-  // On Bun, a short info with integer keys can take 8 MB when it is parsed. Parsing would round these digits.
+  // A node must forward an info as text, because a parsed one can take 8 MB on Bun. `JSON.parse` rounds this
+  // number, so the next two tests fail if the node parses it.
   const DIGITS = "12345678901234567891";
 
   test("an info is not parsed on its way from another node into a member list", async () => {

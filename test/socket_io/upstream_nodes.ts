@@ -97,7 +97,7 @@ function adapterFor(namespace: SocketIoNamespace & { readonly server: unknown })
 
 Object.assign(globalThis, { adapterFor });
 
-// The tests have their own copy of Socket.IO, in the working directory.
+// The warm-up must use the same copy of Socket.IO as the tests. That copy is in the working directory.
 const load = createRequire(join(process.cwd(), "package.json"));
 const { Server } = load("socket.io") as typeof import("socket.io");
 const { io: connect } = load("socket.io-client") as typeof import("socket.io-client");
@@ -113,8 +113,8 @@ async function serveOneClient(node: WatchedNode) {
   return { server, client };
 }
 
-// Two tests allow 50 ms for a broadcast with acknowledgements, while three nodes, servers and clients share this
-// thread. Code that runs for the first time needs nearly all of that time, so run it before the tests start.
+// Warm up the JIT compiler. Two tests allow only 50 ms for a broadcast with acknowledgements. A cold broadcast can
+// take longer, because all nodes, servers and clients share this thread.
 for (let round = 0; round < 30; round++) {
   const pairs = await Promise.all(nodes.map(serveOneClient));
   await Promise.all(pairs.map(({ server }) => server.timeout(10_000).emitWithAck("warm-up")));
