@@ -41,6 +41,9 @@ import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { until } from "../support/until.ts";
 
+// TypeScript has no types for `JSON.rawJSON()` yet.
+const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
+
 function request(topic: number, data: string | Uint8Array<ArrayBuffer>): RequestFrame {
   return { kind: "request", number: 1, ageMs: 0, sender: new Uint8Array(12), topic, data };
 }
@@ -93,13 +96,11 @@ describe("a member's info", () => {
   });
 
   test("the size check measures a JSON.rawJSON() value by its text", () => {
-    const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
     expect(infoOf({ info: rawJSON("1".repeat(1_024)) })).toHaveLength(1_024);
     expect(() => infoOf({ info: rawJSON("1".repeat(1_025)) })).toThrow("at least 1025");
   });
 
   test("a lone surrogate in a JSON.rawJSON() value is replaced, as it would be on the way to other nodes", () => {
-    const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
     expect(infoOf({ info: rawJSON('"\ud800"') })).toBe('"\ufffd"');
   });
 
@@ -112,7 +113,6 @@ describe("a member's info", () => {
     const [a, b] = [await sim.node("a"), await sim.node("b")];
     await sim.clock.advance(2_000);
     b.connect("ann");
-    const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
     await sim.settle(b.cluster.channel("room").add("ann", { info: rawJSON(DIGITS) }));
     expect(await sim.settle(a.cluster.serving.channels.membersForHttp("room"))).toContain(DIGITS);
     await sim.stop();
