@@ -98,17 +98,21 @@ export function infoOf(options: MemberOptions, sizes?: KnownSizes): string | und
   checkObject(options);
   const { info } = options;
   if (info === undefined) return undefined;
-  const walk: Walk = { ancestors: [], sizes, isTooDeep: false };
+  const walk: Walk = { ancestors: [], sizes, skipped: undefined };
   let bytesMin: number, text: string | undefined;
   try {
     // One client can cause a thousand checks in a turn. Encoding 1 MB each time would take seconds.
     bytesMin = jsonBytesMin(info, "", INFO_BYTES_MAX, walk);
-    if (bytesMin <= INFO_BYTES_MAX && !walk.isTooDeep) text = JSON.stringify(info);
+    if (bytesMin <= INFO_BYTES_MAX && walk.skipped === undefined) text = JSON.stringify(info);
   } catch (cause) {
     throw new FlotillaError("invalid-option", "cannot subscribe: info is not JSON-serializable", { cause });
   }
   if (bytesMin > INFO_BYTES_MAX) throw infoTooLarge(`at least ${bytesMin}`);
-  if (walk.isTooDeep) {
+  if (walk.skipped === "circular") {
+    const problem = "info contains a circular reference; copy only the fields that other members need";
+    throw new FlotillaError("invalid-option", `cannot subscribe: ${problem}`);
+  }
+  if (walk.skipped === "too-deep") {
     const rule = `info may have at most ${INFO_DEPTH_MAX} levels of nested objects and arrays`;
     throw new FlotillaError("too-large", `cannot subscribe: ${rule}`);
   }
@@ -126,8 +130,11 @@ interface Walk {
   /** The objects that contain the current value. */
   readonly ancestors: object[];
   readonly sizes: KnownSizes | undefined;
-  /** Whether an object was skipped because of `INFO_DEPTH_MAX`. */
-  isTooDeep: boolean;
+  /**
+   * Why an object was skipped, if any was. Such an `info` must not reach `JSON.stringify`, which can take seconds to
+   * detect a cycle on Deno and Bun.
+   */
+  skipped: "circular" | "too-deep" | undefined;
 }
 
 /**
@@ -160,10 +167,10 @@ function objectBytesMin(object: object, limit: number, walk: Walk): number {
   if (object instanceof String) return 1 + object.length;
   if (isRawJson(object)) return object.rawJSON.length;
   if (ArrayBuffer.isView(object)) return 1 + ((object as Uint8Array).length ?? 0);
-  if (walk.ancestors.includes(object)) return 1;
-  if (walk.ancestors.length === INFO_DEPTH_MAX) {
+  const isCircular = walk.ancestors.includes(object);
+  if (isCircular || walk.ancestors.length === INFO_DEPTH_MAX) {
     // Does not throw, so that the size of an oversized parent object is still measured and remembered.
-    walk.isTooDeep = true;
+    walk.skipped = isCircular ? "circular" : "too-deep";
     return 1;
   }
   let bytes = 1;

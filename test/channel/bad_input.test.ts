@@ -136,6 +136,19 @@ describe("a member's info", () => {
     }
   });
 
+  test("a circular info is refused without being encoded", () => {
+    let reads = 0;
+    const user = { name: { toJSON: () => (reads++, "Ann") }, friends: [] as unknown[] };
+    user.friends.push(user);
+    expect(() => infoOf({ info: user })).toThrow("circular reference");
+    expect(reads).toBe(1);
+  });
+
+  test("an info may contain the same object twice", () => {
+    const user = { name: "Ann" };
+    expect(infoOf({ info: [user, [user]] })).toBe('[{"name":"Ann"},[{"name":"Ann"}]]');
+  });
+
   test("an info is checked at once even if other answers of authorize are queued", async () => {
     const sim = new SimCluster(3);
     const node = await sim.node("a");
