@@ -85,6 +85,23 @@ describe("a server of node:http", () => {
     expect(heard).toEqual(lengths);
   });
 
+  test("attach() releases the headers of a handshake once the socket is open", async () => {
+    const server = createServer();
+    const attachment = attach(cluster, server, options);
+    ends.push(() => server.close(), () => attachment.close());
+    const handshakes: IncomingMessage[] = [];
+    // An `upgrade` listener would not see the requests that `attach()` handles.
+    server.emit = new Proxy(server.emit, {
+      apply(emit, self, args) {
+        if (args[0] === "upgrade") handshakes.push(args[1]);
+        return Reflect.apply(emit, self, args);
+      },
+    });
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    await expectEcho(server.address() as AddressInfo, "/ws");
+    expect(handshakes.map(({ headers }) => Object.keys(headers))).toEqual([[]]);
+  });
+
   test("attach() logs a warning if upgrades from Fastify's second server bypass it", async () => {
     const warnings: string[] = [];
     cluster.logger = { ...cluster.logger, warn: (message) => void warnings.push(message) };
