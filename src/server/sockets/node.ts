@@ -191,7 +191,8 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
         let hasOpened = false;
         upgrader(messageBytesMax).handleUpgrade(incoming, stream, head, (webSocket) => {
           hasOpened = true;
-          // Bun keeps the request as long as the socket, and 13 headers with numeric names can take 1 MB there.
+          // Bun keeps the request in memory while the socket is open. Headers with numeric names can make this
+          // object take 1 MB.
           incoming.headers = {};
           runtime.wrap(webSocket, tcp).start(sockets, answer.upgrade);
         });
