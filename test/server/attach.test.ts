@@ -58,8 +58,7 @@ const options = {
 };
 
 /** Starts a `node:http` server with `attach()`, and returns its port. */
-async function attached(more: AttachOptions = {}): Promise<number> {
-  const server = createServer();
+async function attached(more: AttachOptions = {}, server = createServer()): Promise<number> {
   const attachment = attach(cluster, server, { ...options, ...more });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   ends.push(() => server.close(), () => attachment.close());
@@ -87,8 +86,7 @@ describe("a server of node:http", () => {
 
   test("attach() releases the headers of a handshake once the socket is open", async () => {
     const server = createServer();
-    const attachment = attach(cluster, server, options);
-    ends.push(() => server.close(), () => attachment.close());
+    const port = await attached({}, server);
     const handshakes: IncomingMessage[] = [];
     // An `upgrade` listener would not see the requests that `attach()` handles.
     server.emit = new Proxy(server.emit, {
@@ -97,8 +95,7 @@ describe("a server of node:http", () => {
         return Reflect.apply(emit, self, args);
       },
     });
-    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-    await expectEcho(server.address() as AddressInfo, "/ws");
+    await expectEcho({ port }, "/ws");
     expect(handshakes.map(({ headers }) => Object.keys(headers))).toEqual([[]]);
   });
 
