@@ -131,8 +131,8 @@ interface Walk {
   readonly ancestors: object[];
   readonly sizes: KnownSizes | undefined;
   /**
-   * Why an object was skipped, if any was. Such an `info` must not reach `JSON.stringify`, which can take seconds to
-   * detect a cycle on Deno and Bun.
+   * Set if the measurement has skipped an object. The `info` is then refused without calling `JSON.stringify`, which
+   * can take seconds to detect a cycle on Deno and Bun.
    */
   skipped: "circular" | "too-deep" | undefined;
 }
