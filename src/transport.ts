@@ -103,6 +103,12 @@ export interface ClusterTransport extends AsyncDisposable {
    * false. Default false.
    */
   readonly isDiscovering?: boolean;
+  /**
+   * Why the broker, or every listed node that answers, refuses this node: for example a wrong password or
+   * certificate. A sentence for operators that names the remedy and contains no secret. Undefined if nobody
+   * refuses the node, also if nobody answers at all. A starting node is not ready while this is set.
+   */
+  readonly refusal?: string | undefined;
   /** Length of the longest packet that `send()` accepts, in bytes. At least 1,200. */
   readonly packetBytesMax: number;
   /**
