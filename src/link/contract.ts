@@ -27,6 +27,11 @@ export interface Session {
   readonly nodeId: string;
   /** Identifies the current run of the peer: 16 hexadecimal digits. */
   readonly incarnation: string;
+  /**
+   * The capabilities that the peer has named (capabilities.ts). Empty until the peer's first frame on the control
+   * lane has arrived.
+   */
+  readonly capabilities: ReadonlySet<string>;
   /** True until the session ends. Becomes false before any service's `down()` is called. */
   readonly live: boolean;
   /**

@@ -4,6 +4,7 @@ import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { jittered } from "../lib/random.ts";
 import { secretsOf } from "../lib/secret.ts";
 import type { ClusterTransport, Path, TransportContext, TransportSink } from "../transport.ts";
+import type { Greeting } from "./capabilities.ts";
 import { ClusterKeys } from "./cluster_keys.ts";
 import type { Links, LinkService, LinkStats, PeerInfo } from "./contract.ts";
 import { Gate } from "./gate.ts";
@@ -52,6 +53,11 @@ export class ClusterLinks implements Links {
 
   get incarnation(): string {
     return this.#node.incarnation;
+  }
+
+  /** What this node tells each peer at the start of a session. Change it only before `start()`. */
+  get greeting(): Greeting {
+    return this.#node.greeting;
   }
 
   /**

@@ -5,12 +5,15 @@ import { FlotillaError } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { ClusterTransport, Path, TransportContext } from "../transport.ts";
+import { CAPABILITIES, encodeGreeting, type Greeting, GREETING_PORT } from "./capabilities.ts";
 import {
+  CONTROL,
   type DownReason,
   type DropReason,
   emptyStats,
   type LinkStats,
   MESSAGES,
+  type Session,
   STREAMS,
 } from "./contract.ts";
 import type { Introduction } from "./handshake_wire.ts";
@@ -44,6 +47,7 @@ export class LocalNode {
   readonly transport: ClusterTransport;
   readonly services: Services;
   readonly stats: LinkStats = emptyStats();
+  readonly greeting: Greeting = { capabilities: new Set(CAPABILITIES), settings: new Map() };
   /** The open packet spaces, keyed by their inbound tag. */
   readonly spaces: Map<number, PacketSpace> = new Map();
   readonly sessions: Set<LinkSession> = new Set();
@@ -116,9 +120,24 @@ export class LocalNode {
     this.sessions.add(session);
     this.stats.sessionsStarted++;
     this.logger.info("node up", { peer: nodeId, incarnation, sealed: space?.sealed });
+    session.send(CONTROL, GREETING_PORT, encodeGreeting(this.greeting));
     const accepted = this.services.up(session);
     this.#shareWindow();
     return accepted;
+  }
+
+  /** Warns of each option in which a peer differs. Refusing the peer would keep a rolling deploy from changing it. */
+  greeted({ nodeId: peer }: Session, { settings }: Greeting): void {
+    for (const [option, here] of this.greeting.settings) {
+      const there = settings.get(option) ?? here;
+      if (there === here) continue;
+      this.logger.warn("an option differs between two nodes: give all nodes the same value", {
+        option,
+        here,
+        peer,
+        there,
+      });
+    }
   }
 
   /** Announces the end of a session to the services. */

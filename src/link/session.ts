@@ -4,6 +4,7 @@ import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { ClusterTransport } from "../transport.ts";
 import type { Agreement } from "./agreement.ts";
+import { decodeGreeting, type Greeting, GREETING_PORT } from "./capabilities.ts";
 import { CongestionWindow } from "./congestion.ts";
 import {
   CONTROL,
@@ -38,6 +39,8 @@ const END_COPIES_LOSSY = 3;
 /** How many pings `answers()` sends. Several, because the transport may lose one. */
 const PROBE_PINGS = 4;
 
+const NO_CAPABILITIES: ReadonlySet<string> = new Set();
+
 /** The subset of `LocalNode` that sessions depend on. */
 export interface SessionNode {
   readonly clock: Clock;
@@ -48,6 +51,7 @@ export interface SessionNode {
   readonly services: Services;
   readonly stats: LinkStats;
   wasPaused(since: number, now: number): boolean;
+  greeted(session: Session, greeting: Greeting): void;
 }
 
 /** The subset of `PeerLink` that a session depends on. */
@@ -74,6 +78,7 @@ export class LinkSession implements Session {
   readonly incarnation: string;
   readonly frameBytesMax: number;
   cutLanes: readonly Lane[] = [];
+  capabilities: ReadonlySet<string> = NO_CAPABILITIES;
   readonly #node: SessionNode;
   readonly #link: SessionLink;
   readonly #senders: readonly LaneSender[];
@@ -357,7 +362,11 @@ export class LinkSession implements Session {
   #deliver(lane: Lane, port: number, frame: Bytes): void {
     if (!this.#live) return;
     if (port === LINK_PORT) this.#setSendWindow(frame);
-    else this.#node.services.at(port).frame?.(this, lane, frame);
+    else if (port === GREETING_PORT && this.capabilities === NO_CAPABILITIES) {
+      const greeting = decodeGreeting(frame);
+      this.capabilities = greeting.capabilities;
+      this.#node.greeted(this, greeting);
+    } else this.#node.services.at(port).frame?.(this, lane, frame);
   }
 
   #setSendWindow(frame: Bytes): void {

@@ -22,6 +22,7 @@ interface LaneState {
 export class FakeSession implements Session {
   readonly incarnation = "0123456789abcdef";
   frameBytesMax: number = Infinity;
+  capabilities: ReadonlySet<string> = new Set();
   readonly nodeId: string;
   live = true;
   readonly cutLanes: readonly Lane[] = [];

@@ -1,0 +1,48 @@
+/**
+ * How nodes of different releases work together. Each node starts a session with a _greeting_, which lists its
+ * capabilities. A node sends a new kind of frame only to peers that have named the capability for it, because an
+ * unknown frame ends the session.
+ *
+ * The greeting is the first frame of the control lane. So a service knows a peer's capabilities as soon as it has
+ * received any frame from that peer on this lane. Releases from before the greeting send none, and ignore it.
+ */
+import type { Bytes } from "../lib/bytes.ts";
+import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { asList, asText, asTuple } from "../lib/shape.ts";
+
+/** The only link port on which every release ignores frames that it does not know. */
+export const GREETING_PORT = 4;
+
+/**
+ * The capabilities of this release. Never rename or remove one.
+ * - `recover`: takes part in forming a cluster anew after its majority was lost.
+ */
+export const CAPABILITIES: readonly string[] = ["recover"];
+
+const NAME_BYTES_MAX = 64;
+
+export interface Greeting {
+  readonly capabilities: Set<string>;
+  /** Options that must be equal on all nodes, as text by name. A peer with another value causes a warning. */
+  readonly settings: Map<string, string>;
+}
+
+export function encodeGreeting({ capabilities, settings }: Greeting): Bytes {
+  return encodeCbor([[...capabilities], [...settings]]);
+}
+
+/** Decodes a greeting, and ignores the fields that later releases append. Throws `malformed`. */
+export function decodeGreeting(bytes: Bytes): Greeting {
+  const [capabilities, settings] = asList(decodeCbor(bytes), "a greeting");
+  return {
+    capabilities: new Set(
+      asList(capabilities, "capabilities").map((name) => asText(name, NAME_BYTES_MAX, "a capability")),
+    ),
+    settings: new Map(asList(settings, "settings").map(asSetting)),
+  };
+}
+
+function asSetting(setting: unknown): [string, string] {
+  const [name, value] = asTuple(setting, 2, "a setting");
+  return [asText(name, NAME_BYTES_MAX, "the name of a setting"), String(value)];
+}

@@ -1,0 +1,39 @@
+import { describe, expect, test } from "bun:test";
+import { encodeCbor } from "../../src/lib/cbor.ts";
+import { CAPABILITIES, decodeGreeting } from "../../src/link/capabilities.ts";
+import { CONTROL } from "../../src/link/contract.ts";
+import { numbered, SimLinks, TEST_PORT } from "../support/sim_links.ts";
+
+describe("capabilities", () => {
+  test("a service knows a peer's capabilities when that peer's first frame arrives", async () => {
+    const sim = new SimLinks(1);
+    const a = sim.node("a"), b = sim.node("b");
+    b.links.greeting.capabilities.add("from-the-future");
+    b.onUp = (session) => void session.send(CONTROL, TEST_PORT, numbered(1));
+    let known;
+    a.onFrame = (session) => void (known = [...session.capabilities]);
+    await sim.meet(a, b);
+    await sim.clock.advance(100);
+    expect(known).toEqual([...CAPABILITIES, "from-the-future"]);
+    expect([...b.links.session("a").capabilities]).toEqual(CAPABILITIES);
+    await sim.stop();
+  });
+
+  test("a restarted peer has only the capabilities of its new run", async () => {
+    const sim = new SimLinks(2);
+    const a = sim.node("a"), b = sim.node("b");
+    await sim.meet(a, b);
+    await b.kill();
+    const older = sim.node("b");
+    older.links.greeting.capabilities.clear();
+    await sim.meet(a, older);
+    await sim.clock.advance(100);
+    expect(a.links.session("b").capabilities.size).toBe(0);
+    await sim.stop();
+  });
+
+  test("a greeting may have fields that this release does not know", () => {
+    const { capabilities } = decodeGreeting(encodeCbor([["x"], [], { later: true }]));
+    expect([...capabilities]).toEqual(["x"]);
+  });
+});
