@@ -19,13 +19,13 @@
  * ```
  * @module
  */
-export { createCluster, type ServableCluster } from "./src/create.ts";
-export type { ClusterOptions } from "./src/cluster/options.ts";
+export { type ClusterOptions, createCluster } from "./src/deprecated/entry.ts";
+export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/cluster/contract.ts";
 export type { RankWeights } from "./src/cluster/rank_targets.ts";
-export type { Outcome } from "./src/lib/outcome.ts";
+export { arrived, type Outcome } from "./src/lib/outcome.ts";
 export { chunker } from "./src/stream/cutter.ts";
-export type { OutgoingStream } from "./src/stream/outgoing.ts";
+export { OutgoingStream } from "./src/stream/outgoing.ts";
 export type * from "./src/raft/contract.ts";
 export type { ClusterTransport, TransportName } from "./src/transport.ts";
 
@@ -66,7 +66,7 @@ export type {
   WebSocketConstructor,
 } from "./src/client/contract.ts";
 
-export { CLOSE } from "./src/lib/close_codes.ts";
+export { CLOSE } from "./src/deprecated/close_codes.ts";
 export { type ErrorCode, FlotillaError } from "./src/lib/errors.ts";
 export type { Clock, Timer } from "./src/lib/clock.ts";
 export type { Unsubscribe } from "./src/lib/events.ts";
@@ -74,3 +74,6 @@ export { type LogFields, type Logger, silentLogger } from "./src/lib/logger.ts";
 export type { Random } from "./src/lib/random.ts";
 export type { TlsFiles } from "./src/lib/tls_files.ts";
 export type { Socket, SocketEvents } from "./src/lib/socket.ts";
+
+export * from "./src/deprecated/moved.ts";
+export * from "./src/deprecated/replaced.ts";

@@ -29,6 +29,7 @@ export interface NodeSettings {
   readonly noticeMs?: number;
   readonly rebalance?: boolean;
   readonly dev?: boolean;
+  readonly allowInsecure?: boolean;
 }
 
 export type ParsedFlags =
@@ -187,6 +188,11 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
       name: "dev",
       kind: onOff,
       help: "for development on this machine: needs no secret, no token and no login",
+    },
+    {
+      name: "allowInsecure",
+      kind: onOff,
+      help: "deprecated, use --dev or --secret: lets everybody join as a node or as any client",
     },
   ];
 

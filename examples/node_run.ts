@@ -108,6 +108,7 @@ function optionsOf(
     publicUrl: settings.publicUrl,
     rebalance: settings.rebalance,
     dev: settings.dev,
+    allowInsecure: settings.allowInsecure,
     dataDir: settings.dataDir,
     bootstrapExpect: settings.bootstrapExpect,
     witness: settings.witness,

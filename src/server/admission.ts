@@ -225,8 +225,9 @@ export async function identify(
   }
   if (authenticate === undefined) {
     if (wished === null) return admitted(randomId(serving.random), false, copyIdentity({}));
-    if (serving.dev) return admitted(wished, true, copyIdentity({}));
-    return refused("unauthorized", CLOSE.unauthorized, "?id= needs authentication on this server");
+    if (serving.dev || serving.trustsIds) return admitted(wished, true, copyIdentity({}));
+    const rule = "set the option authenticate, or dev for development";
+    return refused("unauthorized", CLOSE.unauthorized, `?id= needs authentication on this server: ${rule}`);
   }
   const admission = await withDeadline(serving.clock, () => authenticate(request, remote))
     .then(

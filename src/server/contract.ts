@@ -16,6 +16,7 @@
  * The limits for clients (`limits.ts`): `ConnectionLimiter` refuses clients, `Pace` throttles those that send
  * too fast, and `UnfinishedMessages` closes those that do not finish their messages.
  */
+import type { DeprecatedListenOptions } from "../deprecated/options.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -85,7 +86,7 @@ export interface ServerBindings {
 }
 
 /** The options of `listen()`. */
-export interface ListenOptions {
+export interface ListenOptions extends DeprecatedListenOptions {
   /** The name or address to listen on. Default `127.0.0.1`. */
   readonly hostname?: string | undefined;
   /** The port to listen on. 0 chooses a free port. */

@@ -1,5 +1,6 @@
 import { briefLogger } from "../lib/brief_logger.ts";
 import { sdkMessageBytesMax } from "../client_protocol.ts";
+import { currentListenOptions, type DeprecatedListenOptions } from "../deprecated/options.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../lib/heartbeat.ts";
 import { ipRange } from "../lib/ip_address.ts";
@@ -90,7 +91,9 @@ export const SERVER_RULES: OptionRules<ServerOptions> = {
   tls: TLS_FILES_RULE,
 };
 
-const RULES: OptionRules<ListenOptions> = {
+type CurrentOptions = Omit<ListenOptions, keyof DeprecatedListenOptions>;
+
+const RULES: OptionRules<CurrentOptions> = {
   ...SERVER_RULES,
   fetch: [callable, "a function"],
   refuse: [callable, "a function"],
@@ -98,8 +101,9 @@ const RULES: OptionRules<ListenOptions> = {
   logger: LOGGER_RULE,
 };
 
-function resolve(options: ListenOptions): ListenSettings {
-  checkOptions<ListenOptions>(options, RULES);
+function resolve(written: ListenOptions): ListenSettings {
+  const options = currentListenOptions(written);
+  checkOptions<CurrentOptions>(options, RULES);
   // The types require a port, but callers in JavaScript may leave it out.
   if (options.port === undefined) throw new FlotillaError("invalid-option", `port must be ${RULES.port[1]}`);
   // Node does not accept the brackets that an IPv6 address has in a URL.

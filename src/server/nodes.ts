@@ -110,5 +110,5 @@ function whyStranger(
 ): string | undefined {
   const isOpen = secured || dev;
   if (!isOpen) return "this node has no secret, so no node may connect";
-  return acceptor.admits(protocol) ? undefined : "this node has another secret";
+  return acceptor.admits?.(protocol) === false ? "this node has another secret" : undefined;
 }

@@ -1,3 +1,4 @@
+import { currentServerOptions, type DeprecatedServerOptions } from "../deprecated/options.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { isLoopback } from "../lib/loopback.ts";
 import type { Listener } from "./contract.ts";
@@ -8,7 +9,7 @@ import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES } from "./routes.
 import type { RouteOptions, ServedCluster } from "./serving.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
-export interface ServeOptions extends RouteOptions, ServerOptions {
+export interface ServeOptions extends RouteOptions, ServerOptions, DeprecatedServerOptions {
   /**
    * The port for connections from other nodes. If you set it, nodes can no longer connect at `port`, and you
    * can use a firewall to restrict `clusterPort` to the nodes. Uses mutual TLS if the cluster has the option
@@ -31,10 +32,9 @@ export interface NodeListener extends Listener {
  * - if the cluster has the option `dev` and other machines can reach the address
  */
 export async function serve(cluster: ServedCluster, options: ServeOptions): Promise<NodeListener> {
-  checkOptions<ServeOptions>(options, { ...ROUTE_RULES, ...SERVER_RULES, clusterPort: SERVER_RULES.port }, [
-    "apiToken",
-    "apiTokens",
-  ]);
+  const current = currentServerOptions(options);
+  const rules = { ...ROUTE_RULES, ...SERVER_RULES, clusterPort: SERVER_RULES.port };
+  checkOptions<typeof current>(current, rules, ["apiToken", "apiTokens"]);
   const { dev, acceptor, clock, logger } = cluster.serving;
   const {
     hostname = HOSTNAME_DEFAULT,
@@ -45,7 +45,7 @@ export async function serve(cluster: ServedCluster, options: ServeOptions): Prom
     limits,
     trustProxy,
     ...routes
-  } = options;
+  } = current;
   if (dev && !isLoopback(hostname)) {
     const rule = "other machines reach this address, and a node with the option dev trusts every request; " +
       "listen on 127.0.0.1 or leave out dev";

@@ -23,6 +23,8 @@ export interface Serving {
   readonly secured: boolean;
   /** See `ClusterOptions.dev`. */
   readonly dev: boolean;
+  /** Whether clients may choose their id with `?id=` even without `dev`, if there is no `authenticate`. */
+  readonly trustsIds?: boolean;
   /** See `ClusterOptions.nodeTls`. */
   readonly nodeTls?: TlsFiles | undefined;
   /**

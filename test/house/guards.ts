@@ -256,7 +256,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "clients take over the connections of others with ?id=",
     file: "src/server/admission.ts",
-    guard: "if (serving.dev) return admitted(wished, true, copyIdentity({}));",
+    guard: "if (serving.dev || serving.trustsIds) return admitted(wished, true, copyIdentity({}));",
     instead: "if (wished !== null) return admitted(wished, true, copyIdentity({}));",
     testFile: "test/server/clients.test.ts",
     testName:
@@ -274,7 +274,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "strangers get a socket on the path of the nodes",
     file: "src/server/nodes.ts",
-    guard: 'return acceptor.admits(protocol) ? undefined : "this node has another secret";',
+    guard: 'return acceptor.admits?.(protocol) === false ? "this node has another secret" : undefined;',
     instead: "return undefined;",
     testFile: "test/server/clients.test.ts",
     testName:

@@ -116,13 +116,13 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "cluster",
-    may: BELOW_CLUSTER,
+    may: [...BELOW_CLUSTER, "old options"],
     types: ["cluster contract"],
     because: "combines the parts and works with every transport",
   },
   {
     room: "server",
-    may: ["lib", "connection", "channel", "cluster", "link", "transport", "client_protocol"],
+    may: ["lib", "connection", "channel", "cluster", "link", "transport", "client_protocol", "old options"],
     types: ["cluster contract", "router", "stream", "raft contract", "transports"],
     because: "uses the cluster only through its contract",
   },
@@ -138,14 +138,26 @@ const ROOMS: readonly Room[] = [
     because: "the composition root",
   },
   {
+    room: "old options",
+    may: ["lib"],
+    because: "translates deprecated options for the rooms that take them",
+  },
+  {
+    room: "deprecated",
+    may: ["lib", "old options", "cluster", "create", "parts", "transports", "testing"],
+    types: ["cluster contract", "server"],
+    because: "gives the names of earlier releases to today's parts",
+  },
+  {
     room: "mod",
-    may: [...BELOW_CLUSTER, "cluster", "server", "client", "create", "transports"],
+    may: [...BELOW_CLUSTER, "cluster", "server", "client", "create", "transports", "deprecated"],
     types: ["cluster contract"],
     because: "the main module of the package",
   },
   {
     room: "parts",
     may: [...BELOW_CLUSTER, "cluster", "create"],
+    types: ["server"],
     because: "exports the parts of a node, to wire them by hand",
   },
   {
@@ -208,6 +220,7 @@ const importsIn = (file: string): Import[] => importsByFile.get(file) ?? [];
 function roomOf(file: string): string {
   if (file === "mod.ts") return "mod";
   if (file === "src/cluster/contract.ts") return "cluster contract";
+  if (file === "src/deprecated/options.ts") return "old options";
   if (file.startsWith("transports/")) return "transports";
   if (/^src\/raft\/(contract|options)\.ts$/.test(file)) return "raft contract";
   const raftRoom = /^src\/raft\/(\w+)\//.exec(file)?.[1];

@@ -83,7 +83,7 @@ describe("connectionIds", () => {
     expect(cluster.connections.size).toBe(0);
     expect(await turnedAway(client)).toEqual({
       code: 4001,
-      reason: "?id= needs authentication on this server",
+      reason: "?id= needs authentication on this server: set the option authenticate, or dev for development",
     });
     expect(cluster.rejected.unauthorized).toBe(1);
   });
