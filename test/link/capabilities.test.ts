@@ -26,7 +26,8 @@ describe("capabilities", () => {
     await b.kill();
     const older = sim.node("b");
     older.links.greeting.capabilities.clear();
-    await sim.meet(a, older);
+    await sim.start(older);
+    await sim.clock.runUntil(() => older.links.session("a") !== undefined, 20_000);
     await sim.clock.advance(100);
     expect(a.links.session("b").capabilities.size).toBe(0);
     await sim.stop();
