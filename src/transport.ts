@@ -185,9 +185,9 @@ export interface SocketAcceptor {
   /**
    * Whether a peer knows the cluster's secret. The proof is the `subprotocol` of the peer's WebSocket
    * handshake. Call this before the socket opens, and refuse the socket if the result is false. Always true
-   * while the transport is not running. Without this method, only the handshake of the link refuses strangers.
+   * while the transport is not running.
    */
-  admits?(subprotocol: string | undefined): boolean;
+  admits(subprotocol: string | undefined): boolean;
   /** Takes over a socket that has just opened. Closes it if the transport is not running. */
   accept(socket: Socket, remote: RemoteEnd): SocketEvents;
   /** Called when the server has started to listen, because this node's address may have been unknown until then. */

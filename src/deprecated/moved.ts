@@ -132,8 +132,6 @@ export {
   /** @deprecated Import it from `flotilla/transports`. */
   type RemoteEnd,
   /** @deprecated Import it from `flotilla/transports`. */
-  type SocketAcceptor,
-  /** @deprecated Import it from `flotilla/transports`. */
   type TransportContext,
   /** @deprecated Import it from `flotilla/transports`. */
   type TransportFeature,

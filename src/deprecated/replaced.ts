@@ -27,6 +27,10 @@ export type RouteContext = HttpContext;
 export type LinksContext = Context;
 /** @deprecated Import it from `flotilla/transports`. */
 export type TransportSettings = transports.TransportSettings & Insecure;
+/** @deprecated Import it from `flotilla/transports`, where `admits` is required. */
+export type SocketAcceptor =
+  & Omit<transports.SocketAcceptor, "admits">
+  & Partial<Pick<transports.SocketAcceptor, "admits">>;
 /** @deprecated Import it from `flotilla/transports`. */
 export type BrokerOptions = Earlier<transports.BrokerOptions>;
 /** @deprecated Import it from `flotilla/transports`. */
