@@ -12,7 +12,7 @@ import {
   whole,
 } from "../../lib/codec.ts";
 import { wrong } from "../../lib/shape.ts";
-import { HOLDER, KEY, LEASE_NAME, RAFT_ID, SESSION, TOKEN, TTL_MS } from "./fields.ts";
+import { CAPABILITY, HOLDER, KEY, LEASE_NAME, RAFT_ID, SESSION, TOKEN, TTL_MS } from "./fields.ts";
 import { MEMBER, type MemberRecord } from "./members.ts";
 
 export type { MemberRecord } from "./members.ts";
@@ -60,7 +60,9 @@ export type Command =
   /** Sent by the leader to record what it knows about a node. Replaces an older record of the same raftId. */
   | { readonly kind: "set-member"; readonly member: MemberRecord }
   /** Sent by the leader when a raftId has left the configuration for good. */
-  | { readonly kind: "remove-member"; readonly raftId: number };
+  | { readonly kind: "remove-member"; readonly raftId: number }
+  /** Sent by the leader when all members have a capability (../membership/capabilities.ts). */
+  | { readonly kind: "enable"; readonly capability: string };
 
 /** A command, with the session and sequence number used to deduplicate retries. */
 export interface Envelope {
@@ -94,7 +96,11 @@ const COMMAND: Codec<Command> = union("kind", {
   "expire-lease": { ...LEASE, renewedAt: INDEX },
   "set-member": { member: MEMBER },
   "remove-member": { raftId: RAFT_ID },
+  enable: { capability: CAPABILITY },
 });
+
+/** How many kinds `COMMAND` has. */
+const KINDS = 11;
 
 const ENVELOPE = checked(
   record<Envelope>({
@@ -112,6 +118,19 @@ const ENVELOPE = checked(
 /** Encodes a command. Throws `malformed` if `decodeEnvelope()` would reject the result. */
 export function encodeEnvelope(envelope: Envelope): Bytes {
   return encode(ENVELOPE, envelope);
+}
+
+/** Whether `bytes` begin like an envelope, but have a kind of command that only a later release knows. */
+export function hasUnknownCommand(bytes: Uint8Array): boolean {
+  let at = 0;
+  // The kind follows three varints, each of which ends with a byte below 0x80.
+  for (let ended = 0; ended < 3 && at < bytes.byteLength; at++) if ((bytes[at] as number) < 0x80) ended++;
+  return (bytes[at] ?? 0) >= KINDS;
+}
+
+/** Whether an application proposed the command in `bytes`. Only such commands have a session above 0. */
+export function isFromApplication(bytes: Uint8Array): boolean {
+  return (bytes[0] ?? 0) !== 0;
 }
 
 /**

@@ -55,6 +55,9 @@ export function execute(parts: Parts, index: number, command: Command): Effect {
     case "remove-member":
       parts.members.remove(command.raftId);
       return done(parts);
+    case "enable":
+      parts.capabilities.add(command.capability);
+      return done(parts);
   }
 }
 

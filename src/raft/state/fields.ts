@@ -14,6 +14,8 @@ export const KEY: Codec<string> = text("a key");
 export const LEASE_NAME: Codec<string> = text("a lease's name");
 export const HOLDER: Codec<string> = text("a lease's holder");
 
+export const CAPABILITY: Codec<string> = text("a capability");
+
 export const CLUSTER_ID: Codec<string> = label("a cluster's id", CLUSTER_ID_BYTES_MAX);
 
 /** Text of 1 to `bytesMax` bytes without control characters. */

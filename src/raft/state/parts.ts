@@ -12,6 +12,8 @@ export interface Parts {
   readonly leases: Leases;
   readonly sessions: Sessions;
   readonly members: Members;
+  /** The capabilities that the leader has enabled, oldest first. */
+  readonly capabilities: Set<string>;
 }
 
 /** Returns the number of bytes that count towards `STATE_BYTES_MAX`. */

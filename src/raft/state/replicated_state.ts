@@ -52,6 +52,8 @@ export interface Reformation {
 export interface Formation extends Reformation {
   /** Ids of the clusters that this one was re-formed from, oldest first. Only the last 16 are kept. */
   readonly lineage: readonly string[];
+  /** The capabilities that are enabled from the start. Default: none. */
+  readonly capabilities?: readonly string[];
 }
 
 const NOTHING: Applied = {
@@ -82,6 +84,7 @@ export class ReplicatedState {
       leases: new Leases(formation.tokenFloor),
       sessions: new Sessions(),
       members,
+      capabilities: new Set(formation.capabilities),
     });
   }
 
@@ -97,6 +100,11 @@ export class ReplicatedState {
   /** Ids of the clusters that this one was re-formed from: the latest 16, oldest first. */
   get lineage(): readonly string[] {
     return this.#parts.lineage;
+  }
+
+  /** The capabilities that the leader has enabled. */
+  get capabilities(): ReadonlySet<string> {
+    return this.#parts.capabilities;
   }
 
   /** The map's revision. It starts at 0 and every change of the map raises it by one. */

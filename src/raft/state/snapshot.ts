@@ -5,7 +5,7 @@
 import type { Bytes } from "../../lib/bytes.ts";
 import { type Codec, decode, encode, FLAG, list, record, text, whole } from "../../lib/codec.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import { CLUSTER_ID, HOLDER, LEASE_NAME, RAFT_ID, SESSION, TTL_MS } from "./fields.ts";
+import { CAPABILITY, CLUSTER_ID, HOLDER, LEASE_NAME, RAFT_ID, SESSION, TTL_MS } from "./fields.ts";
 import { KeyValues, type StoredValue } from "./key_values.ts";
 import { type Lease, Leases } from "./leases.ts";
 import {
@@ -19,12 +19,11 @@ import {
   STATE_BYTES_MAX,
   VALUE_BYTES_MAX,
 } from "./limits.ts";
-import { MEMBER, Members } from "./members.ts";
+import { MEMBER, type MemberRecord, Members } from "./members.ts";
 import { type Parts, stateBytesOf } from "./parts.ts";
 import { RESULT, type Result } from "./results.ts";
 import { type ProposerSession, Sessions } from "./sessions.ts";
 
-const FORMAT = 1;
 /** Shared by all empty values, to avoid allocating an array for each. */
 const EMPTY: Bytes = new Uint8Array();
 
@@ -41,8 +40,7 @@ const VALUE: Codec<Bytes> = {
   },
 };
 
-const SNAPSHOT = record({
-  format: whole("the format of a snapshot", FORMAT, FORMAT),
+const COMMON = record({
   clusterId: CLUSTER_ID,
   lineage: list(CLUSTER_ID),
   revision: COUNTER,
@@ -70,9 +68,53 @@ const SNAPSHOT = record({
   removedMembers: list(RAFT_ID),
 });
 
-export function encodeSnapshot({ clusterId, lineage, values, leases, sessions, members }: Parts): Bytes {
-  return encode(SNAPSHOT, {
-    format: FORMAT,
+interface SessionFields {
+  readonly id: number;
+  readonly floor: number;
+  readonly results: readonly { readonly sequence: number; readonly result: Result }[];
+}
+
+export interface SnapshotFields {
+  readonly clusterId: string;
+  readonly lineage: readonly string[];
+  readonly revision: number;
+  readonly values: readonly (StoredValue & { readonly key: string })[];
+  readonly lastToken: number;
+  readonly everGranted: boolean;
+  readonly leases: readonly Lease[];
+  readonly sessions: readonly SessionFields[];
+  readonly endedSessions: readonly number[];
+  readonly members: readonly MemberRecord[];
+  readonly removedMembers: readonly number[];
+  readonly capabilities: readonly string[];
+}
+
+const FORMAT = whole("the format of a snapshot", 1, 2);
+const CAPABILITIES = list(CAPABILITY);
+
+/** Format 2 appends the capabilities. A state without any has format 1, which earlier releases can read. */
+const SNAPSHOT: Codec<SnapshotFields> = {
+  write: (writer, fields) => {
+    const format = fields.capabilities.length === 0 ? 1 : 2;
+    FORMAT.write(writer, format);
+    COMMON.write(writer, fields);
+    if (format === 2) CAPABILITIES.write(writer, fields.capabilities);
+  },
+  read: (reader) => {
+    const format = FORMAT.read(reader), common = COMMON.read(reader);
+    const capabilities = format === 2 ? CAPABILITIES.read(reader) : [];
+    demand(format === 1 || capabilities.length > 0, "an empty list of capabilities");
+    return { ...common, capabilities };
+  },
+};
+
+export function encodeFields(fields: SnapshotFields): Bytes {
+  return encode(SNAPSHOT, fields);
+}
+
+export function encodeSnapshot(parts: Parts): Bytes {
+  const { clusterId, lineage, values, leases, sessions, members, capabilities } = parts;
+  return encodeFields({
     clusterId,
     lineage,
     revision: values.revision,
@@ -88,6 +130,7 @@ export function encodeSnapshot({ clusterId, lineage, values, leases, sessions, m
     endedSessions: [...sessions.ended()],
     members: [...members.all()],
     removedMembers: [...members.removed()],
+    capabilities: [...capabilities],
   });
 }
 
@@ -122,19 +165,16 @@ export function decodeSnapshot(bytes: Uint8Array): Parts {
   const removed = new Set(members.removed()).size;
   demand(removed === read.removedMembers.length && removed <= REMOVED_MEMBERS_MAX, "wrong removed members");
 
-  const parts = { clusterId, lineage, values, leases, sessions, members };
+  const capabilities = new Set(read.capabilities);
+  demand(capabilities.size === read.capabilities.length, "the same capability twice");
+
+  const parts = { clusterId, lineage, values, leases, sessions, members, capabilities };
   const stateBytes = stateBytesOf(parts);
   demand(stateBytes <= STATE_BYTES_MAX, `${stateBytes} bytes of state`);
   return parts;
 }
 
-function sessionOf(
-  { id, floor, results }: {
-    readonly id: number;
-    readonly floor: number;
-    readonly results: readonly { readonly sequence: number; readonly result: Result }[];
-  },
-): ProposerSession {
+function sessionOf({ id, floor, results }: SessionFields): ProposerSession {
   const sequences = results.map(({ sequence }) => sequence);
   demandAscending(sequences, floor + RESULTS_PER_SESSION_MAX - 1, "sequences of results", floor - 1);
   return { id, floor, results: new Map(results.map(({ sequence, result }) => [sequence, result])) };

@@ -12,6 +12,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } from "./sqlite_file.ts";
 import { type Connect, SqliteKeeper } from "./sqlite_keeper.ts";
+import { migrate } from "./sqlite_migration.ts";
 import { APPLICATION_ID, createMember, FORMAT, readMember } from "./sqlite_tables.ts";
 import { MirroredStorage, type RaftStorage } from "./storage.ts";
 import { drawRaftId, memberWith, type StoredMember } from "./stored_member.ts";
@@ -77,7 +78,7 @@ export async function openSqliteStorage(options: SqliteOptions): Promise<RaftSto
 }
 
 /**
- * Opens or creates the SQLite file, and locks it. Then calls `use(file)` and resolves with the result. A file
+ * Opens or creates the SQLite file, locks it, and migrates it if necessary. Then calls `use(file)` and resolves with the result. A file
  * that fails validation is left untouched. Rejects with:
  * - `unsupported` if the runtime has no `node:sqlite`;
  * - `malformed` if the file is damaged;
@@ -149,7 +150,7 @@ function openMember(db: DatabaseSync, nodeId: string, random: Random): StoredMem
   // neither could get the exclusive lock. Uses a prepared statement, because errors of `exec` have no result
   // code on Deno.
   db.prepare("BEGIN EXCLUSIVE").run();
-  const member = isEmpty(db) ? makeMember(db, nodeId, random) : loadMember(db, nodeId);
+  const member = isEmpty(db) ? makeMember(db, nodeId, random) : loadMember(db, nodeId, random);
   db.prepare("COMMIT").run();
   const mode = db.prepare("PRAGMA journal_mode = WAL").get()?.["journal_mode"];
   if (mode !== "wal") {
@@ -172,22 +173,24 @@ function makeMember(db: DatabaseSync, nodeId: string, random: Random): StoredMem
   return member;
 }
 
-function loadMember(db: DatabaseSync, nodeId: string): StoredMember {
+function loadMember(db: DatabaseSync, nodeId: string, random: Random): StoredMember {
   if (numberOf(db, "application_id") !== APPLICATION_ID) {
     throw new FlotillaError("invalid-option", "it is a database of another application");
   }
   const format = numberOf(db, "user_version");
-  if (format > FORMAT) {
+  if (format < 1 || format > FORMAT) {
     throw new FlotillaError(
       "invalid-option",
-      `it has format ${format}, but this version of Flotilla reads formats up to ${FORMAT}`,
+      `it has format ${format}, but this version of Flotilla reads formats 1 to ${FORMAT}: start the release that wrote it`,
     );
   }
   const check = db.prepare("PRAGMA quick_check(1)").get()?.["quick_check"];
   if (check !== "ok") throw new FlotillaError("malformed", `SQLite reports damage: ${String(check)}`);
   const { nodeId: owner, member } = readMember(db);
-  if (owner === nodeId) return member;
-  throw new FlotillaError("invalid-option", `it belongs to node ${shown(owner)}, not to ${shown(nodeId)}`);
+  if (owner !== nodeId) {
+    throw new FlotillaError("invalid-option", `it belongs to node ${shown(owner)}, not to ${shown(nodeId)}`);
+  }
+  return format === 1 && migrate(db, member, random) ? readMember(db).member : member;
 }
 
 /**

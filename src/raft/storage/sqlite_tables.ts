@@ -9,8 +9,15 @@ import { faultOf, RAFT_ID_MAX, type StoredMember } from "./stored_member.ts";
 
 /** "Flot", the application id in the header of the database. */
 export const APPLICATION_ID = 0x466c6f74;
-/** The version of the file format. It must be increased when the tables or an encoding change. */
-export const FORMAT = 1;
+/**
+ * The version of the file format. It must be increased when the tables or an encoding change. A file that says 1
+ * has the first or the second format; sqlite_migration.ts tells them apart.
+ */
+export const FORMAT = 2;
+
+/** Only the file of a witness process has this table. */
+export const RECORD_TABLE =
+  "CREATE TABLE IF NOT EXISTS record (name TEXT PRIMARY KEY, content TEXT NOT NULL) STRICT";
 
 /**
  * `member` has one row. Its term, vote and commit_index are null before there is a hard state. log_codec.ts

@@ -5,6 +5,7 @@
 import type { DatabaseSync } from "node:sqlite";
 import { RecordTable } from "./record_table.ts";
 import { openSqlite, type SqliteOptions } from "../storage/sqlite.ts";
+import { RECORD_TABLE } from "../storage/sqlite_tables.ts";
 
 /** Opens the table of records. Rejects in the same cases as `openSqlite()`. */
 export async function openSqliteRecords(options: SqliteOptions): Promise<RecordTable> {
@@ -12,7 +13,7 @@ export async function openSqliteRecords(options: SqliteOptions): Promise<RecordT
 }
 
 function tableOf(db: DatabaseSync): RecordTable {
-  db.exec("CREATE TABLE IF NOT EXISTS record (name TEXT PRIMARY KEY, content TEXT NOT NULL) STRICT");
+  db.exec(RECORD_TABLE);
   const put = db.prepare(
     "INSERT INTO record VALUES (?, ?) ON CONFLICT DO UPDATE SET content = excluded.content",
   );

@@ -93,7 +93,7 @@ describe("encoding of commands", () => {
 
   test.each<[string, readonly number[]]>([
     ["no bytes", []],
-    ["an unknown command", [3, 2, 1, 10, ...A]],
+    ["an unknown command", [3, 2, 1, 99, ...A]],
     ["a command without its last field", [3, 2, 1, 1, ...A]],
     ["extra bytes at the end", [...DELETE, 0]],
     ["bytes that end too early", [3, 2, 1, 2, 2, 0x61]],
