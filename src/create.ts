@@ -17,6 +17,7 @@ import { Directory } from "./directory/directory.ts";
 import { loadRedis } from "./lib/redis.ts";
 import { outdatedRuntime } from "./lib/runtime.ts";
 import { ClusterLinks } from "./link/links.ts";
+import { UNNAMED_WITNESS } from "./raft/options.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
 import { RaftNode } from "./raft/raft_node.ts";
 import { RecordTable } from "./raft/witness/record_table.ts";
@@ -38,6 +39,11 @@ export type ServableCluster = ClusterManager & { readonly serving: Serving };
  * @throws FlotillaError `invalid-option`, which names the option and its value.
  */
 export function createCluster(options: ClusterOptions): ServableCluster {
+  return createNode(options, false);
+}
+
+/** Like `createCluster()`. `isUnnamedWitness`: see raft/witness/unnamed.ts. */
+export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): ServableCluster {
   const resolved = resolveOptions(options);
   const { nodeId, clock, random, logger } = resolved;
   const context = { nodeId, clock, random, logger };
@@ -48,6 +54,7 @@ export function createCluster(options: ClusterOptions): ServableCluster {
   const address = new OwnAddress(resolved);
   const transport = createTransport({ ...resolved, advertise: () => address.url }, context);
   const links = new ClusterLinks(transport, linkOptionsOf(resolved), context);
+  if (isUnnamedWitness) links.greeting.capabilities.add(UNNAMED_WITNESS);
   const directory = new Directory({ links, ...context, options: resolved });
   const outboxes = new Outboxes(clock, resolved);
   const router = new ClusterRouter({

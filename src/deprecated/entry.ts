@@ -1,6 +1,6 @@
 /** `createCluster()` as applications import it: it also accepts the options of earlier releases. */
 import type { ClusterOptions as CurrentOptions } from "../cluster/options.ts";
-import { createCluster as create, type ServableCluster } from "../create.ts";
+import { createNode, type ServableCluster } from "../create.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions } from "./options.ts";
 
 /** The options of `createCluster()`. All but `nodeId` have defaults. */
@@ -20,7 +20,8 @@ export interface ClusterOptions extends Omit<CurrentOptions, "witness">, Depreca
  * @throws FlotillaError `invalid-option`, which names the option and its value.
  */
 export function createCluster(options: ClusterOptions): ServableCluster {
-  return trustingIds(create(currentClusterOptions<CurrentOptions>(options)), options);
+  const current = currentClusterOptions<CurrentOptions>(options);
+  return trustingIds(createNode(current, options.witness === true), options);
 }
 
 /** Lets the clients of a node with `allowInsecure` choose their ids. */

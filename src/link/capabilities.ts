@@ -14,7 +14,8 @@ import { asList, asText, asTuple } from "../lib/shape.ts";
 export const GREETING_PORT = 4;
 
 /**
- * The capabilities of this release. Never rename or remove one.
+ * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
+ * enabled by the leader before it is used (raft/membership/capabilities.ts).
  * - `recover`: takes part in forming a cluster anew after its majority was lost.
  */
 export const CAPABILITIES: readonly string[] = ["recover"];

@@ -3,6 +3,7 @@
  * a session, which delivers frames exactly once, and in order within each lane. If the session can no longer
  * guarantee this, it ends, and `down()` is called once for every service.
  */
+import type { Greeting } from "./capabilities.ts";
 
 /**
  * One of the three ordered channels of a session. Frames of one lane never wait for frames of another lane.
@@ -81,6 +82,8 @@ export interface PeerInfo {
   /** The incarnation (the run) of the peer in the latest session. */
   readonly incarnation: string | null;
   readonly status: PeerStatus;
+  /** Whether the peer is down because it has stopped in good order. */
+  readonly hasLeft: boolean;
   /** Smoothed round-trip time in ms. Null before the first measurement. */
   readonly latencyMs: number | null;
   /** The quality of the link, from 0 (no session) to 100 (best). */
@@ -96,6 +99,8 @@ export interface PeerInfo {
 export interface LinkService {
   /** A new session has started. */
   up?(session: Session): void;
+  /** The peer has named its capabilities. Not called for a peer of a release that has none. */
+  greeted?(session: Session): void;
   /** A frame has arrived. The service may keep and change its bytes. */
   frame?(session: Session, lane: Lane, payload: Uint8Array<ArrayBuffer>): void;
   datagram?(session: Session, payload: Uint8Array<ArrayBuffer>): void;
@@ -132,6 +137,8 @@ export interface Links {
   readonly nodeId: string;
   /** Identifies this run of the node: 16 hexadecimal digits. */
   readonly incarnation: string;
+  /** What this node tells each peer at the start of a session. Change it only before `start()`. */
+  readonly greeting: Greeting;
   /**
    * Registers a service. Call this before `start()`.
    *

@@ -95,11 +95,12 @@ export class Gate {
     this.#node.send(from, reset, path);
   }
 
-  /** Logs that the node `from` has refused to connect with this node, and why. */
-  refusedBy(from: string, packet: Bytes): void {
+  /** Logs that the node `from` has refused to connect with this node, and why. Returns the reason. */
+  refusedBy(from: string, packet: Bytes): RefusalReason | undefined {
     const reason = REFUSALS[packet[2] ?? REFUSALS.length];
     if (packet.byteLength !== 3 || reason === undefined) this.#node.dropped("malformed");
     else this.#warn("refused by a node", from, reason, packet[1]);
+    return reason;
   }
 
   #limitsOf(path: Path): { readonly decryptions: RateLimit; readonly resets: RateLimit } {

@@ -55,7 +55,6 @@ export class ClusterLinks implements Links {
     return this.#node.incarnation;
   }
 
-  /** What this node tells each peer at the start of a session. Change it only before `start()`. */
   get greeting(): Greeting {
     return this.#node.greeting;
   }
@@ -68,6 +67,16 @@ export class ClusterLinks implements Links {
   get isDiscovering(): boolean {
     return this.#node.transport.isDiscovering === true ||
       [...this.#peers.values()].some(({ isAwaited }) => isAwaited);
+  }
+
+  /** See `ClusterTransport.refusal`. */
+  get refusal(): string | undefined {
+    return this.#node.transport.refusal;
+  }
+
+  /** Whether this node has had a session with any peer. */
+  get hasMetPeer(): boolean {
+    return this.#node.stats.sessionsStarted > 0;
   }
 
   /**
@@ -223,8 +232,13 @@ export class ClusterLinks implements Links {
       case PACKET.reset:
         if (packet.byteLength === 5) void this.#peers.get(from)?.reset(getUint32(packet, 1));
         return;
-      case PACKET.refuse:
-        return this.#gate?.refusedBy(from, packet);
+      case PACKET.refuse: {
+        const reason = this.#gate?.refusedBy(from, packet);
+        // No handshake can succeed on this path. The reason tells the transport that this node is refused.
+        const isUnproven = path?.outbound === true && this.#peers.get(from)?.provenOn(path) !== true;
+        if (reason === "wrong-cluster" && isUnproven) path.close(reason);
+        return;
+      }
       default:
         return this.#node.dropped("malformed");
     }

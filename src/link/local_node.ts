@@ -126,18 +126,22 @@ export class LocalNode {
     return accepted;
   }
 
-  /** Warns of each option in which a peer differs. Refusing the peer would keep a rolling deploy from changing it. */
-  greeted({ nodeId: peer }: Session, { settings }: Greeting): void {
+  /**
+   * Announces a peer's greeting to the services. Returns false if a service threw an error. An option in which the
+   * peer differs only causes a warning, because a rolling deploy must be able to change it.
+   */
+  greeted(session: Session, { settings }: Greeting): boolean {
     for (const [option, here] of this.greeting.settings) {
       const there = settings.get(option) ?? here;
       if (there === here) continue;
       this.logger.warn("an option differs between two nodes: give all nodes the same value", {
         option,
         here,
-        peer,
+        peer: session.nodeId,
         there,
       });
     }
+    return this.services.tell(session, (service) => service.greeted?.(session));
   }
 
   /** Announces the end of a session to the services. */
@@ -145,7 +149,7 @@ export class LocalNode {
     const { nodeId, incarnation } = session;
     this.sessions.delete(session);
     this.stats.sessionsEnded++;
-    this.logger.info("node down", { peer: nodeId, incarnation, reason });
+    this.logger.info(reason === "left" ? "node left" : "node down", { peer: nodeId, incarnation, reason });
     this.services.down(session, reason, silentMs);
     if (reason !== "stopping") this.#shareWindow();
   }

@@ -112,6 +112,7 @@ export class PeerLink implements HandshakeLink, SessionLink {
       nodeId: this.nodeId,
       incarnation: this.#incarnation,
       status: this.#status,
+      hasLeft: session === undefined && this.#hasLeft,
       latencyMs: this.quality.rtt.smoothedMs ?? null,
       quality: session === undefined ? 0 : this.quality.score(this.#node.clock.now(), sameHost),
     };

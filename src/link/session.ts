@@ -51,7 +51,7 @@ export interface SessionNode {
   readonly services: Services;
   readonly stats: LinkStats;
   wasPaused(since: number, now: number): boolean;
-  greeted(session: Session, greeting: Greeting): void;
+  greeted(session: Session, greeting: Greeting): boolean;
 }
 
 /** The subset of `PeerLink` that a session depends on. */
@@ -365,7 +365,7 @@ export class LinkSession implements Session {
     else if (port === GREETING_PORT && this.capabilities === NO_CAPABILITIES) {
       const greeting = decodeGreeting(frame);
       this.capabilities = greeting.capabilities;
-      this.#node.greeted(this, greeting);
+      if (!this.#node.greeted(this, greeting) && this.#live) this.#link.end("fault");
     } else this.#node.services.at(port).frame?.(this, lane, frame);
   }
 

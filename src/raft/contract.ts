@@ -46,6 +46,8 @@ export interface RaftPart {
   readonly leaderId: string | null;
   /** The current term; 0 while this node belongs to no cluster. */
   readonly term: number;
+  /** What keeps the shared state from working on this node, without any names; undefined if nothing does. */
+  readonly warning: string | undefined;
   view(): RaftView;
   start(): Promise<void>;
   /** Hands over this node's duties before it stops. Never rejects. */
@@ -53,6 +55,15 @@ export interface RaftPart {
   stop(): void;
   transferLeadership(nodeId?: string, options?: WaitOptions): Promise<void>;
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
+  recover(options?: WaitOptions): Promise<Recovered>;
+}
+
+/** The result of `recover()`. */
+export interface Recovered {
+  /** Whether the cluster was formed anew. False if it still had its majority, so that nothing was changed. */
+  readonly recovered: boolean;
+  /** The revision of the replicated map from which the cluster continues. */
+  readonly revision: number;
 }
 
 export type RaftRole = "leader" | "follower" | "candidate" | "learner" | "witness";

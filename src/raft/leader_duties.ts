@@ -8,6 +8,7 @@ import { NO_ID } from "./core/types.ts";
 import { LeaseKeeper } from "./lease_keeper.ts";
 import type { RaftMember } from "./member/member.ts";
 import { Handover } from "./member/score.ts";
+import { membersWithout } from "./membership/capabilities.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { Roster } from "./membership/roster.ts";
 import { type Errands, errandsOf } from "./membership/steward.ts";
@@ -18,6 +19,8 @@ export interface LeaderDutiesContext {
   readonly clock: Clock;
   readonly peers: PeerTable;
   readonly voterReplaceAfterMs: number;
+  /** This node's capabilities of the replicated state. */
+  readonly capabilities: () => readonly string[];
   readonly roster: Pick<Roster, "present" | "hasWitness" | "witness" | "score">;
   readonly membership: Pick<Membership, "welcome" | "retire">;
 }
@@ -54,6 +57,7 @@ export class LeaderDuties {
     for (const nodeId of errands.welcome) this.#context.membership.welcome(nodeId);
     for (const retirement of errands.retire) this.#context.membership.retire(retirement);
     const commands: Command[] = [...errands.commands];
+    if (commands.length === 0 && errands.change === undefined) commands.push(...this.#enablings(member));
     for (const { name, token, renewedAt } of this.#leases.expired(state, this.#context.clock.now())) {
       commands.push({ kind: "expire-lease", name, token, renewedAt });
     }
@@ -68,6 +72,20 @@ export class LeaderDuties {
     if (errands.change !== undefined) raw.proposeConfChange(errands.change);
     if (commands.length > 0 || errands.change !== undefined) this.#lastIndex = raw.status().lastIndex;
     else this.#considerHandover(member);
+  }
+
+  /**
+   * Enables each capability that all connected members have. An absent member may run an older release, so the leader
+   * waits `voterReplaceAfterMs` for it. If it returns later without the capability, it is kept out until its upgrade.
+   */
+  #enablings(member: RaftMember): Command[] {
+    const { capabilities, peers, voterReplaceAfterMs } = this.#context;
+    return capabilities()
+      .filter((name) => !member.state.capabilities.has(name))
+      .filter((name) =>
+        membersWithout(name, member, peers).every((id) => peers.awayMs(id) > voterReplaceAfterMs)
+      )
+      .map((capability) => ({ kind: "enable", capability }));
   }
 
   #errands(member: RaftMember): Errands {

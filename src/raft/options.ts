@@ -15,10 +15,12 @@ export interface RaftNodeOptions {
   /** How long a read or write may take if the call has no `timeoutMs`, in ms. Default 5,000. */
   readonly proposalTimeoutMs: number;
   /**
-   * After a voter has been down for this many ms, a learner that is nearly caught up replaces it. Default
-   * 60,000.
+   * After a member has been down for this many ms, the cluster no longer waits for it: a witness may take its vote,
+   * and capabilities are enabled without it. A learner takes its vote at once. Default 60,000.
    */
   readonly voterReplaceAfterMs: number;
+  /** After this many ms without a majority, the node recovers the cluster by itself. Default: never. */
+  readonly recoverAfterMs: number | undefined;
   /**
    * How many nodes must be connected before they form a cluster. Default: all nodes in the option `nodes`.
    */
@@ -30,6 +32,7 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
   heartbeatMs: 100,
   proposalTimeoutMs: 5_000,
   voterReplaceAfterMs: 60_000,
+  recoverAfterMs: undefined,
   bootstrapExpect: undefined,
 };
 
@@ -40,6 +43,8 @@ export const RAFT_NODE_DEFAULTS: RaftNodeOptions = {
 export const LISTED_NODES_MAX = 256;
 /** The nodeId under which a Redis witness appears in the list of members. No node may use this nodeId. */
 export const REDIS_WITNESS = "redis:witness";
+/** The capability by which a witness introduces itself to nodes that do not name it (witness/unnamed.ts). */
+export const UNNAMED_WITNESS = "unnamed-witness";
 
 /** Maximum number of voters in a cluster. Further members are learners, without a vote (thesis, 4.2.1). */
 export const VOTERS_MAX = 5;

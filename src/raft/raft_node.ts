@@ -4,7 +4,7 @@
  * README.md explains the parts.
  */
 import type { Clock, Timer } from "../lib/clock.ts";
-import { FlotillaError, whyNotRunning } from "../lib/errors.ts";
+import { FlotillaError, notRunning, whyNotRunning } from "../lib/errors.ts";
 import { Emitter } from "../lib/events.ts";
 import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -16,6 +16,7 @@ import {
   type RaftEvents,
   type RaftPart,
   type RaftView,
+  type Recovered,
   type ReplicatedMap,
   type WaitOptions,
 } from "./contract.ts";
@@ -26,23 +27,26 @@ import { Reads } from "./map/reads.ts";
 import { NodeReplicatedMap } from "./map/replicated_map.ts";
 import type { CallContext } from "./map/waits.ts";
 import { Watches } from "./map/watches.ts";
-import type { RaftMember } from "./member/member.ts";
+import { demandReadable, type RaftMember } from "./member/member.ts";
 import { Pulse } from "./member/pulse.ts";
 import { patienceOf } from "./member/score.ts";
+import { membersWithout, needsUpgrade, stateCapabilities } from "./membership/capabilities.ts";
+import { Majority, MAJORITY_WARNING } from "./membership/majority.ts";
 import { MemberRequests } from "./membership/member_requests.ts";
 import { Membership, type MembershipHost } from "./membership/membership.ts";
 import { Roster } from "./membership/roster.ts";
-import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf } from "./options.ts";
+import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_WITNESS } from "./options.ts";
 import type { Expectation } from "./peers/identity.ts";
 import { PeerTable } from "./peers/peer_table.ts";
 import { Post } from "./peers/post.ts";
-import { Reopening } from "./storage/reopening.ts";
+import { DISK_WARNING, Reopening } from "./storage/reopening.ts";
 import type { RaftStorage } from "./storage/storage.ts";
 import type { Records } from "./witness/records.ts";
 import { SharedWitness } from "./witness/shared_witness.ts";
+import { withoutWitness } from "./witness/unnamed.ts";
 
 export interface RaftNodeContext {
-  readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "peer">;
+  readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register" | "peer">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -86,8 +90,11 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #roster: Roster;
   readonly #duties: LeaderDuties;
   readonly #requests: MemberRequests;
+  readonly #majority: Majority;
   readonly #reopening: Reopening<RaftStorage>;
   #witness: SharedWitness | undefined;
+  /** The nodeId of the witness, if this node has learnt it from a greeting. */
+  #unnamedWitness: string | undefined;
   #state: "new" | "running" | "stopped" = "new";
   /** The timer that runs the pending work at the end of this turn of the event loop. */
   #turn: Timer | undefined;
@@ -105,7 +112,9 @@ export class RaftNode implements LinkService, RaftPart {
     const peers = this.#peers = new PeerTable(clock);
     this.#post = new Post(RAFT_PORT, peers);
     this.#pulse = this.#newPulse(ticks);
+    const capabilities = (): string[] => stateCapabilities(links.greeting.capabilities);
     const membership = this.#membership = new Membership({
+      capabilities,
       nodeId: this.nodeId,
       incarnation: links.incarnation,
       clock,
@@ -114,7 +123,10 @@ export class RaftNode implements LinkService, RaftPart {
       ticks,
       peers,
       post: this.#post,
-      expected: context.expected,
+      expected: () => {
+        const witness = this.#unnamedWitness;
+        return witness === undefined ? context.expected() : withoutWitness(context.expected(), witness);
+      },
       hasWitnessProcess: typeof context.witness === "string",
       isDiscovering: context.isDiscovering,
       host: this.#membershipHost(),
@@ -126,8 +138,8 @@ export class RaftNode implements LinkService, RaftPart {
       pulse: this.#pulse,
       witness: () => this.#witness,
     });
-    const { voterReplaceAfterMs, proposalTimeoutMs } = this.#options;
-    this.#duties = new LeaderDuties({ clock, peers, voterReplaceAfterMs, roster, membership });
+    const { voterReplaceAfterMs, proposalTimeoutMs, recoverAfterMs } = this.#options;
+    this.#duties = new LeaderDuties({ clock, peers, voterReplaceAfterMs, capabilities, roster, membership });
     const calls: CallContext = {
       clock,
       random,
@@ -146,6 +158,17 @@ export class RaftNode implements LinkService, RaftPart {
       roster,
       giveUpWitness: (raftId) => this.#witness?.giveUp(raftId),
       askToLeave: () => membership.leave(),
+    });
+    this.#majority = new Majority({
+      clock,
+      logger,
+      calls,
+      recoverAfterMs,
+      peers,
+      post: this.#post,
+      reads: this.#reads,
+      roster,
+      membership,
     });
     this.map = new NodeReplicatedMap({
       leaseHolder: `${this.nodeId}/${links.incarnation}`,
@@ -166,7 +189,7 @@ export class RaftNode implements LinkService, RaftPart {
 
   /**
    * Opens the storage and starts Raft. Must be called before the links start. Rejects if `openStorage`
-   * rejects.
+   * rejects, and with `malformed` if this release cannot read the storage's content.
    */
   async start(): Promise<void> {
     if (this.#state !== "new") {
@@ -175,20 +198,27 @@ export class RaftNode implements LinkService, RaftPart {
     this.#state = "running";
     const storage = await this.#context.openStorage(false);
     if (this.#isStopped()) return storage.close();
-    this.#membership.open(storage);
-    const { witness } = this.#context;
-    if (witness !== undefined) {
-      this.#witness = new SharedWitness({
-        ...this.#context,
-        witness,
-        peers: this.#peers,
-        post: this.#post,
-        holder: this.#membership,
-        schedule: () => this.#schedule(),
-      });
+    try {
+      demandReadable(storage);
+    } catch (thrown) {
+      storage.close();
+      throw thrown;
     }
+    this.#membership.open(storage);
+    if (this.#context.witness !== undefined) this.#useWitness(this.#context.witness);
     this.#pulse.start();
     this.#schedule();
+  }
+
+  #useWitness(witness: string | (() => Records)): void {
+    this.#witness = new SharedWitness({
+      ...this.#context,
+      witness,
+      peers: this.#peers,
+      post: this.#post,
+      holder: this.#membership,
+      schedule: () => this.#schedule(),
+    });
   }
 
   /**
@@ -206,6 +236,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#proposer.stop("this node has stopped");
     this.#reads.stop("this node has stopped");
     this.#requests.stop("this node has stopped");
+    this.#majority.stop("this node has stopped");
     this.#watches.stop();
     this.#witness?.close();
     this.#membership.close();
@@ -231,6 +262,12 @@ export class RaftNode implements LinkService, RaftPart {
 
   get term(): number {
     return this.#membership.member?.raw.status().term ?? 0;
+  }
+
+  get warning(): string | undefined {
+    if (this.#reopening.fault !== null) return DISK_WARNING;
+    if (this.#membership.isSuspended) return "this node takes no part in the shared state; its log says why";
+    return this.#majority.isLost ? MAJORITY_WARNING : undefined;
   }
 
   view(): RaftView {
@@ -268,6 +305,22 @@ export class RaftNode implements LinkService, RaftPart {
     await this.#requests.removeNode(nodeId, options);
   }
 
+  /** See `Cluster.recover()`. */
+  async recover(options: WaitOptions = {}): Promise<Recovered> {
+    if (this.#state === "new") throw notRunning("recover the cluster", true);
+    return await this.#majority.recover(options);
+  }
+
+  /**
+   * Throws `unsupported`, and names the nodes that must be upgraded, unless the cluster has enabled `capability`. Call
+   * this before proposing a command that needs it. `action` completes "cannot …" in the error.
+   */
+  demandCapability(capability: string, action: string): void {
+    const { member } = this.#membership;
+    if (member?.state.capabilities.has(capability) === true) return;
+    throw needsUpgrade(action, member === undefined ? [] : membersWithout(capability, member, this.#peers));
+  }
+
   /**
    * Prepares the cluster for this node's shutdown by handing over leadership. A node without disk storage is
    * also removed from the cluster, because it will return as a new member. The last voter is never removed.
@@ -283,6 +336,12 @@ export class RaftNode implements LinkService, RaftPart {
     this.#peers.up(session);
     this.#membership.introduce(session);
     this.#schedule();
+  }
+
+  greeted({ nodeId, capabilities }: Session): void {
+    if (this.#witness !== undefined || !capabilities.has(UNNAMED_WITNESS)) return;
+    this.#unnamedWitness = nodeId;
+    this.#useWitness(nodeId);
   }
 
   down(session: Session): void {
@@ -315,7 +374,7 @@ export class RaftNode implements LinkService, RaftPart {
   }
 
   #message(session: Session, clusterId: string, message: Message): void {
-    if (this.#state !== "running") return;
+    if (this.#state !== "running" || this.#peers.lacks(session).length > 0) return;
     const { active } = this.#membership;
     // Although peers are authenticated, a message is accepted only if `from` is the peer's own raftId.
     const isGenuine = this.#peers.identity(session)?.raftId === message.from;
@@ -390,6 +449,7 @@ export class RaftNode implements LinkService, RaftPart {
   #beat(): void {
     const { electionTimeoutMs } = this.#options;
     this.#membership.beat();
+    this.#majority.beat();
     this.#proposer.retry(electionTimeoutMs);
     this.#reads.retry(electionTimeoutMs);
     const { active } = this.#membership;
@@ -403,6 +463,7 @@ export class RaftNode implements LinkService, RaftPart {
     const restored = (): void => {
       const { member } = this.#membership;
       if (member !== undefined) this.#watches.restored(member.state);
+      this.#requireCapabilities();
       this.#schedule();
     };
     return {
@@ -410,6 +471,7 @@ export class RaftNode implements LinkService, RaftPart {
       applied: (applied) => {
         this.#proposer.applied(applied);
         if (applied.change !== undefined) this.#watches.changed(applied.change);
+        if (applied.envelope?.command.kind === "enable") this.#requireCapabilities();
       },
       restored,
       readable: (context, index) => this.#reads.readable(context, index),
@@ -417,10 +479,15 @@ export class RaftNode implements LinkService, RaftPart {
       describe: (nodeId) => this.knowledge.describe(nodeId),
       score: () => this.#roster.score(),
       nodesToReform: (member, hadLeader) => this.#witness?.nodesToReform(member, hadLeader) ?? 0,
+      lacksMajority: () => this.#roster.lacksMajority(),
       left: (reason) => this.#left(reason),
       storageFailed: (reason) => this.#reopening.start(reason),
       schedule: () => this.#schedule(),
     };
+  }
+
+  #requireCapabilities(): void {
+    this.#peers.require(this.#membership.member?.state.capabilities ?? new Set());
   }
 
   #send(message: Message): void {
@@ -440,8 +507,10 @@ export class RaftNode implements LinkService, RaftPart {
   /** Returns the reason why no leader is available; undefined if one is. */
   #obstacle(): string | undefined {
     if (this.#state !== "running") return whyNotRunning(this.#state === "new");
-    return this.#membership.obstacle() ??
+    const obstacle = this.#membership.obstacle() ??
       (this.#leader.raftId === 0 ? this.#roster.whyNoLeader() : undefined);
+    if (obstacle === undefined || !this.#majority.isLost) return obstacle;
+    return `${obstacle}; ${MAJORITY_WARNING}`;
   }
 
   #isStopped(): boolean {

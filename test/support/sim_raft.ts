@@ -64,6 +64,8 @@ export interface SimRaftOptions extends Partial<RaftNodeOptions> {
   readonly disk?: boolean;
   /** The simulated Redis that stores the state of a shared Raft witness. */
   readonly redis?: SimRedis;
+  /** The capabilities of the node, to act as another release. Default: those of this release. */
+  readonly capabilities?: readonly string[];
   /** See `RaftNodeContext.isDiscovering`. */
   readonly isDiscovering?: () => boolean;
 }
@@ -152,7 +154,10 @@ export class SimRaftNode {
       random,
       logger,
     });
-    const { nodes = [], disk = false, redis, witness, isDiscovering, ...options } = this.options;
+    const { nodes = [], disk = false, redis, witness, isDiscovering, capabilities, ...options } =
+      this.options;
+    if (capabilities !== undefined) links.greeting.capabilities.clear();
+    for (const capability of capabilities ?? []) links.greeting.capabilities.add(capability);
     const listed = [this.nodeId, ...nodes].filter((nodeId) => nodeId !== witness).sort();
     const common = {
       links,

@@ -12,6 +12,7 @@ import { payloadBytes } from "../core/size.ts";
 import type { ConfState, Entry, Message, RaftId, Snapshot } from "../core/types.ts";
 import { NO_ID } from "../core/types.ts";
 import type { Ticks } from "../options.ts";
+import { hasUnknownCommand, isFromApplication } from "../state/commands.ts";
 import { type Applied, ReplicatedState } from "../state/replicated_state.ts";
 import type { RaftStorage } from "../storage/storage.ts";
 
@@ -153,6 +154,16 @@ export class RaftMember {
     return new Set(records.map(({ nodeId }) => nodeId)).size;
   }
 
+  /**
+   * Whether this member has data of the application. That includes entries that it has not applied, because a
+   * member without a leader may not know that they are committed.
+   */
+  get hasData(): boolean {
+    if (this.#state.hasUserData) return true;
+    const unapplied = this.storage.entries(this.#applied + 1, this.storage.lastIndex() + 1, Infinity) ?? [];
+    return unapplied.some((entry) => entry.type === "normal" && isFromApplication(entry.data));
+  }
+
   get members(): RaftId[] {
     return memberIds(this.raw.status().configuration);
   }
@@ -243,6 +254,13 @@ export class RaftMember {
   }
 
   #apply(entry: Entry): void {
+    // Skipping the command would make this state differ from that of the nodes that know it.
+    if (entry.type === "normal" && hasUnknownCommand(entry.data)) {
+      throw new FlotillaError(
+        "unsupported",
+        `entry ${entry.index} of the log has a command that this release does not know: upgrade this node`,
+      );
+    }
     this.#applied = entry.index;
     this.#entriesSince++;
     if (entry.type === "conf-change") {
@@ -281,6 +299,23 @@ export class RaftMember {
       break;
     }
     return last;
+  }
+}
+
+/** Throws `malformed` if `storage` has a state or a command that this release cannot read. */
+export function demandReadable(storage: RaftStorage): void {
+  const snapshot = storage.snapshot();
+  if (snapshot === undefined) return;
+  try {
+    ReplicatedState.restore(snapshot.data);
+    for (const entry of storage.entries(snapshot.index + 1, storage.lastIndex() + 1, Infinity) ?? []) {
+      if (entry.type !== "normal" || !hasUnknownCommand(entry.data)) continue;
+      throw new FlotillaError("malformed", `entry ${entry.index} has an unknown command`);
+    }
+  } catch (cause) {
+    const remedy = "start the release that wrote it, or move its files away to begin with an empty storage";
+    const why = `it is damaged or has an unknown format (${reasonOf(cause)}): ${remedy}`;
+    throw new FlotillaError("malformed", `cannot use Raft's storage in dataDir: ${why}`, { cause });
   }
 }
 

@@ -37,6 +37,8 @@ export interface MemberScene extends Scene {
   /** Voters that do not hold the state (witness/witness.ts). */
   readonly witnesses: ReadonlySet<RaftId>;
   nodeOf(raftId: RaftId): string | undefined;
+  /** Whether this node reaches no majority, and was asked to re-form the cluster without one (majority.ts). */
+  readonly isRecovering?: boolean;
 }
 
 export type Verdict =
@@ -135,6 +137,7 @@ function begin(scene: Scene, nodeIds: readonly string[]): Verdict {
 /** Decides whether this member's cluster has lost its quorum for good and must be re-formed. */
 export function judgeMember(scene: MemberScene): Verdict {
   const { nodeId, own, peers, voters, witnesses } = scene;
+  if (scene.isRecovering === true) return judgeRecovery(scene);
   const keepers = voterIds(voters).filter((raftId) => !witnesses.has(raftId));
   const named = keepers.map((raftId) => ({ raftId, nodeId: scene.nodeOf(raftId) }));
   const present = (id: string | undefined): Identity | undefined =>
@@ -165,16 +168,7 @@ export function judgeMember(scene: MemberScene): Verdict {
       `${gone}; to re-form the cluster, all members must be connected: waiting for ${absent.join(", ")}`,
     );
   }
-  // The search for the most up-to-date log includes learners, because a learner may have entries that all
-  // voters have lost.
-  const survivors = [...everybody].filter(([, { clusterId, inactive }]) =>
-    clusterId === own.clusterId && !inactive
-  );
-  let best = nodeId;
-  for (const [id, identity] of survivors) {
-    const order = compareEnds(endOf(identity), endOf(present(best) as Identity));
-    if (order > 0 || (order === 0 && id < best)) best = id;
-  }
+  const { survivors, best } = survivorsOf(scene);
   if (best !== nodeId) {
     return waits(`${gone}; waiting for ${best}, which has the longest log, to re-form the cluster`);
   }
@@ -185,6 +179,31 @@ export function judgeMember(scene: MemberScene): Verdict {
     return waits(`${gone}; waiting for a node that became a member while ${nodeId} was away`);
   }
   return { kind: "form", members: plannedMembers(scene, [...everyone]) };
+}
+
+/** The connected members continue from the longest of their logs. Other nodes join them as usual. */
+function judgeRecovery(scene: Scene): Verdict {
+  const { survivors, best } = survivorsOf(scene);
+  if (best !== scene.nodeId) {
+    return waits(`waiting for ${best}, which has the longest log, to recover the cluster`);
+  }
+  return { kind: "form", members: plannedMembers(scene, survivors.map(([id]) => id)) };
+}
+
+/**
+ * Returns the connected nodes of this node's cluster, and the one with the most up-to-date log. That includes
+ * learners, because a learner may have entries that all voters have lost.
+ */
+function survivorsOf({ nodeId, own, peers }: Scene): { survivors: [string, Identity][]; best: string } {
+  const survivors = [...new Map([...peers, [nodeId, own]])].filter(([, { clusterId, inactive }]) =>
+    clusterId === own.clusterId && !inactive
+  );
+  let best = nodeId, end = endOf(own);
+  for (const [id, identity] of survivors) {
+    const order = compareEnds(endOf(identity), end);
+    if (order > 0 || (order === 0 && id < best)) [best, end] = [id, endOf(identity)];
+  }
+  return { survivors, best };
 }
 
 /** Explains why this node does not agree to `plan`; undefined if it agrees. */

@@ -14,7 +14,7 @@ import { ReplicatedState } from "../state/replicated_state.ts";
 const TOKENS_PER_MS = 1_024;
 
 /**
- * Returns the first snapshot of a cluster. A new cluster starts with an empty state. For a re-formed cluster,
+ * Returns the first snapshot of a cluster. A new cluster starts with an empty state and `capabilities`. For a re-formed cluster,
  * `former` is this node's member of the old cluster, and the snapshot covers that member's whole log.
  */
 export function foundingSnapshot(
@@ -22,11 +22,12 @@ export function foundingSnapshot(
   records: readonly MemberRecord[],
   wallMs: number,
   former: RaftMember | undefined,
+  capabilities: readonly string[],
 ): Snapshot {
   const formation = { clusterId, tokenFloor: Math.floor(wallMs) * TOKENS_PER_MS, members: records };
   const confState = confStateOf(members);
   if (former === undefined) {
-    const data = ReplicatedState.begin({ ...formation, lineage: [] }).snapshot();
+    const data = ReplicatedState.begin({ ...formation, lineage: [], capabilities }).snapshot();
     return { index: 1, term: 1, confState, data };
   }
   const { state, term, index } = former.wholeState();

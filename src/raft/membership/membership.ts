@@ -25,6 +25,8 @@ import { meetings, twinOf } from "./strangers.ts";
 
 /** How often a coordinator resends its plan: once per this many calls of `beat()`. */
 const REMIND_BEATS = 5;
+/** How long a request to recover the cluster is valid, in ms. It is repeated while it is wanted. */
+const RECOVERY_MS = 2_000;
 
 /** The callbacks that a node provides to `Membership`. */
 export interface MembershipHost extends MemberHost {
@@ -36,6 +38,8 @@ export interface MembershipHost extends MemberHost {
    * `hadLeader`: whether `member` has seen a leader since this node started.
    */
   nodesToReform(member: RaftMember, hadLeader: boolean): number;
+  /** See `Roster.lacksMajority()`. */
+  lacksMajority(): boolean;
   /** Called when this node has left its cluster, or can no longer take part in it. */
   left(reason: string): void;
   /** Called when the disk has failed. The host must reopen the storage and pass it to `Membership.open()`. */
@@ -47,6 +51,8 @@ export interface MembershipHost extends MemberHost {
 export interface MembershipContext {
   readonly nodeId: string;
   readonly incarnation: string;
+  /** This node's capabilities of the replicated state. */
+  readonly capabilities: () => readonly string[];
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -90,6 +96,8 @@ export class Membership implements MemberHolder {
   readonly #strangers = new Map<string, string>();
   /** Whether something may have changed since `look()` was last called. */
   #hasNews = true;
+  /** Until when this node may re-form its cluster without a majority. */
+  #recoverUntil = -Infinity;
 
   constructor(context: MembershipContext) {
     this.#context = context;
@@ -111,6 +119,10 @@ export class Membership implements MemberHolder {
 
   get active(): RaftMember | undefined {
     return this.#suspended === undefined && !this.#founder.frozen ? this.#member : undefined;
+  }
+
+  get isSuspended(): boolean {
+    return this.#suspended !== undefined;
   }
 
   /** Explains why this node does not take part in a cluster; undefined if it does. */
@@ -147,7 +159,7 @@ export class Membership implements MemberHolder {
       lastTerm: storage?.term(lastIndex) ?? 0,
       lastIndex,
       members: member === undefined ? 0 : member.members.length,
-      hasData: state?.hasUserData ?? false,
+      hasData: member?.hasData ?? false,
       hasLeader: this.active?.hasLeader ?? false,
       inactive: this.#removed || this.#suspended !== undefined,
       leaving: this.#leaving,
@@ -176,7 +188,10 @@ export class Membership implements MemberHolder {
     this.#hasNews = true;
     switch (frame.kind) {
       case "identity":
-        this.#context.peers.identified(session, frame.identity);
+        this.#identified(session, frame.identity);
+        break;
+      case "recover":
+        this.allowRecovery();
         break;
       case "propose":
         // The coordinator repeats its plan, so this node can agree after it has ruled out a running cluster.
@@ -193,7 +208,7 @@ export class Membership implements MemberHolder {
         this.#welcomed(nodeId, frame);
         break;
       case "retire":
-        this.#retired(frame);
+        this.#retired(nodeId, frame);
         break;
     }
   }
@@ -239,6 +254,12 @@ export class Membership implements MemberHolder {
     this.#sendIdentity(told, identity);
   }
 
+  /** Lets this node re-form its cluster with the connected members, if they have no majority. */
+  allowRecovery(): void {
+    this.#recoverUntil = this.#context.clock.now() + RECOVERY_MS;
+    this.#hasNews = true;
+  }
+
   leaderChanged(): void {
     this.#hadLeader = true;
   }
@@ -269,15 +290,25 @@ export class Membership implements MemberHolder {
   }
 
   /**
-   * Suspends Raft on this node after the storage has thrown an error. If the error is `storage-failed`, also
+   * Suspends Raft on this node after the storage or the state has thrown an error. If the error is `storage-failed`, also
    * closes the storage so that the node can reopen it. The closed storage still serves reads from memory.
    */
   storageFailed(thrown: unknown): void {
+    if (thrown instanceof FlotillaError && thrown.code === "unsupported") return this.suspend(thrown.message);
     const reason = `its storage failed: ${reasonOf(thrown)}`;
     this.suspend(reason);
     if (!(thrown instanceof FlotillaError) || thrown.code !== "storage-failed") return;
     this.#storage?.close();
     this.#context.host.storageFailed(reason);
+  }
+
+  #identified(session: Session, identity: Identity): void {
+    const { peers, logger } = this.#context, lacks = peers.lacks(session).join(", ");
+    if (lacks !== "" && peers.identity(session) === undefined) {
+      const fields = { peer: session.nodeId, lacks };
+      logger.error("a peer of an older release cannot take part in the shared state: upgrade it", fields);
+    }
+    peers.identified(session, identity);
   }
 
   /** Handles a `welcome` frame, which tells this node that it has been added to the sender's cluster. */
@@ -307,7 +338,7 @@ export class Membership implements MemberHolder {
   }
 
   /** Handles a `retire` frame, which says that this node's raftId is not a member any more. */
-  #retired(frame: RaftFrame & { kind: "retire" }): void {
+  #retired(nodeId: string, frame: RaftFrame & { kind: "retire" }): void {
     const { clusterId, lineage, raftId, index, again } = frame;
     const storage = this.#storage;
     if (storage === undefined || raftId !== storage.raftId || this.#suspended !== undefined) return;
@@ -319,6 +350,9 @@ export class Membership implements MemberHolder {
       return;
     }
     if (own !== clusterId && !lineage.includes(own)) return;
+    // A cluster that was recovered from an empty copy gives way to this node instead (strangers.ts).
+    const isSenderEmpty = this.#context.peers.get(nodeId)?.identity?.hasData !== true;
+    if (own !== clusterId && isSenderEmpty && member?.hasData === true) return;
     // The `retire` frame may come from a deposed leader. The frame is outdated if this node has applied at
     // least as many entries as the sender and is still a member.
     if (own === clusterId && member?.members.includes(raftId) === true && member.applied >= index) return;
@@ -370,15 +404,16 @@ export class Membership implements MemberHolder {
    */
   #yieldsToStrangers(): boolean {
     const { nodeId, peers, logger } = this.#context;
-    for (const { peerId, clusterId, own, lists } of meetings(nodeId, this.identity(), peers.identities())) {
+    for (const { peerId, clusterId, own, cause } of meetings(nodeId, this.identity(), peers.identities())) {
       if (own === "stay") {
         if (this.#strangers.get(peerId) !== clusterId) {
-          logger.error("a peer is in another cluster", { peer: peerId, reason: lists });
+          logger.error("a peer is in another cluster", { peer: peerId, reason: cause });
         }
         this.#strangers.set(peerId, clusterId);
         continue;
       }
-      const reason = `this node has left its cluster, because ${peerId} is in an unrelated one; ${lists}`;
+      const reason =
+        `this node has left its cluster, because ${peerId} is in one that takes precedence; ${cause}`;
       if (own === "dissolve") this.#startOver(reason);
       else this.suspend(reason);
       return true;
@@ -392,17 +427,29 @@ export class Membership implements MemberHolder {
    */
   #form(plan: Plan): boolean {
     const { clusterId, from, members } = plan;
-    const { clock, logger } = this.#context, mayLackWrites = this.identity().nodesToReform > 0;
+    const { nodeId: self, clock, logger, peers } = this.#context;
+    const mayLackWrites = this.identity().nodesToReform > 0, isRecovery = this.#isRecovering;
+    const capabilities = this.#context.capabilities().filter((name) =>
+      members.every(({ nodeId }) => nodeId === self || peers.get(nodeId)?.session.capabilities.has(name))
+    );
     const records = members.map((member) => this.#record(member));
     const former = from === null ? undefined : this.#member;
-    this.#begin(clusterId, foundingSnapshot(plan, records, clock.wallTime(), former));
+    this.#begin(clusterId, foundingSnapshot(plan, records, clock.wallTime(), former, capabilities));
     if (this.#storage?.clusterId !== clusterId) return false;
     logger.info("formed a cluster", {
       cluster: clusterId,
       from,
       members: records.map(({ nodeId }) => nodeId).join(", "),
     });
-    if (mayLackWrites) {
+    if (isRecovery) {
+      logger.warn(
+        "recovered the cluster without its majority: writes that only the lost nodes had are gone",
+        {
+          from,
+          revision: this.#member?.state.revision,
+        },
+      );
+    } else if (mayLackWrites) {
       logger.warn("the latest writes may be lost: the only node that had them may have lost its storage", {
         from,
       });
@@ -431,6 +478,7 @@ export class Membership implements MemberHolder {
       return this.storageFailed(thrown);
     }
     this.#removed = false;
+    this.#recoverUntil = -Infinity;
     this.#enter(storage);
     this.#announce();
   }
@@ -445,6 +493,11 @@ export class Membership implements MemberHolder {
     }
   }
 
+  get #isRecovering(): boolean {
+    const { clock, host } = this.#context;
+    return this.#member !== undefined && clock.now() < this.#recoverUntil && host.lacksMajority();
+  }
+
   #scene(): Scene | MemberScene {
     const { nodeId, peers } = this.#context;
     const scene = { nodeId, own: this.identity(), peers: peers.identities() };
@@ -457,6 +510,7 @@ export class Membership implements MemberHolder {
       members: new Set(member.members),
       witnesses: new Set(member.witnesses),
       nodeOf: (raftId: RaftId) => member.state.member(raftId)?.nodeId,
+      isRecovering: this.#isRecovering,
     };
   }
 

@@ -4,6 +4,7 @@
  */
 import type { Links } from "../../link/contract.ts";
 import { NO_KNOWLEDGE, type NodeKnowledge, type RaftMemberView } from "../contract.ts";
+import { jointVote } from "../core/quorum.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Pulse } from "../member/pulse.ts";
 import { scoreOf } from "../member/score.ts";
@@ -81,6 +82,28 @@ export class Roster {
       const { nodeId, witness, status, incarnation, publicUrl } = record;
       return [{ nodeId, votes: voters.includes(raftId), witness, status, incarnation, publicUrl }];
     }).sort((a, b) => a.nodeId < b.nodeId ? -1 : 1);
+  }
+
+  /**
+   * Whether this node belongs to a cluster, or has met one, that cannot elect a leader with the connected nodes. A
+   * node outside the cluster does not know the voters, and only sees that nobody has a leader.
+   */
+  lacksMajority(): boolean {
+    const { peers, membership: { member } } = this.#context;
+    if (member?.hasLeader === true) return false;
+    const clusterId = member?.state.clusterId;
+    const holders = [...peers.identities().values()].filter((peer) =>
+      peer.clusterId !== null && !peer.inactive &&
+      (clusterId === undefined || peer.clusterId === clusterId || peer.lineage.includes(clusterId))
+    );
+    if (holders.some(({ hasLeader }) => hasLeader)) return false;
+    if (member === undefined) return holders.length > 0;
+    const witness = this.#context.witness();
+    const mayVote = (id: RaftId): boolean =>
+      id === member.raftId || peers.byRaftId(id) !== undefined ||
+      (witness?.answers(id) === true && witness.whyNoVote(member) === undefined);
+    const votes = new Map(member.voters.map((id) => [id, mayVote(id)]));
+    return jointVote(member.raw.status().configuration.voters, votes) !== "won";
   }
 
   /** Explains why no leader is known. */

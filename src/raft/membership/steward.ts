@@ -182,18 +182,21 @@ function nextChange(
     if (leaver !== undefined) return changeOf(remove(leaver));
   }
   const [candidate] = candidates;
-  if (candidate !== undefined && dataVoters.length < VOTERS_MAX) {
-    return changeOf(promote(candidate), ...dismissed);
+  // Does not wait for `voterReplaceAfterMs`, because an orchestrator may stop the next voter within seconds. A voter
+  // that returns gets its vote back if there is room.
+  const [dead, ...otherDead] = dataVoters.filter((id) => !isConnected(estate, id));
+  if (candidate !== undefined) {
+    if (dead !== undefined) return changeOf(promote(candidate), demote(dead));
+    if (dataVoters.length < VOTERS_MAX) return changeOf(promote(candidate), ...dismissed);
   }
-  const [dead, ...otherDead] = dataVoters.filter((id) => isDead(estate, id));
   if (dead !== undefined) {
-    if (candidate !== undefined) return changeOf(promote(candidate), demote(dead));
     // Demotes dead voters if that lets the cluster survive one more crash. Example: with 2 of 5 voters dead,
     // the next crash would break the quorum. Demoting both leaves 3 live voters with a quorum of 2, so the
     // cluster survives that crash.
     const demoted = dataVoters.length % 2 === 0 ? [dead] : [dead, ...otherDead.slice(0, 1)];
     const left = dataVoters.length - demoted.length;
-    if (left > WITNESSED_VOTERS ? left % 2 === 1 : left === WITNESSED_VOTERS && estate.hasWitness) {
+    const needsWitness = left === WITNESSED_VOTERS && estate.hasWitness && isDead(estate, dead);
+    if (left > WITNESSED_VOTERS ? left % 2 === 1 : needsWitness) {
       return changeOf(...demoted.map(demote));
     }
   }

@@ -11,18 +11,16 @@ export interface Meeting {
   /**
    * How this node reacts to the peer's cluster:
    * - `stay`: does nothing, because this node's cluster takes precedence or the peer knows no leader.
-   * - `dissolve`: joins the peer's cluster. Applies if this node is alone in its cluster and has no data.
+   * - `dissolve`: joins the peer's cluster. Applies if this node has no data, or if both clusters were recovered
+   *   from the same one.
    * - `refuse`: stops taking part in Raft until an operator intervenes. This node keeps its data.
    */
   readonly own: "stay" | "dissolve" | "refuse";
-  /**
-   * This node's and the peer's node lists, formatted for an operator. Mismatched lists are the likely reason
-   * why two clusters formed.
-   */
-  readonly lists: string;
+  /** The likely reason why there are two clusters, for an operator. Usually, the node lists differ. */
+  readonly cause: string;
 }
 
-/** Yields the peers whose clusters are unrelated to this node's cluster. */
+/** Yields the peers whose clusters compete with this node's cluster. Omits those that are about to dissolve. */
 export function* meetings(
   nodeId: string,
   own: Identity,
@@ -30,33 +28,44 @@ export function* meetings(
 ): Generator<Meeting> {
   for (const [peerId, peer] of peers) {
     const { clusterId } = peer;
-    if (clusterId === null || related(own, peer)) continue;
-    const lists = hasNoList(own) && hasNoList(peer)
-      ? "neither node waits for others before it forms a cluster: set nodes or bootstrapExpect"
-      : differenceOf(listOf(nodeId, own), listOf(peerId, peer));
-    const yielding = own.members === 1 && !own.hasData ? "dissolve" : "refuse";
-    // If the peer knows no leader, this node stays in its own cluster. The peer's cluster may no longer
-    // exist: the peer may just have started with an outdated disk.
-    const stays = !peer.hasLeader || compareClusters(own, peer) > 0;
-    yield { peerId, clusterId, own: stays ? "stay" : yielding, lists };
+    if (clusterId === null || clusterId === own.clusterId) continue;
+    const reaction = reactionTo(own, peer);
+    if (reaction === "stay" && (related(own, peer) || reactionTo(peer, own) === "dissolve")) continue;
+    yield { peerId, clusterId, own: reaction, cause: causeOf(nodeId, own, peerId, peer) };
   }
 }
 
-/**
- * Returns a positive number if `own` takes precedence over `other`. A cluster that is in use wins over one that
- * is not. Otherwise, the cluster with more members wins. Ties go to the cluster that has user data, and then to
- * the lower id.
- */
-function compareClusters(own: Identity, other: Identity): number {
-  if (isInUse(own) !== isInUse(other)) return isInUse(own) ? 1 : -1;
-  if (own.members !== other.members) return own.members - other.members;
-  if (own.hasData !== other.hasData) return own.hasData ? 1 : -1;
-  return (own.clusterId ?? "") < (other.clusterId ?? "") ? 1 : -1;
+function reactionTo(own: Identity, peer: Identity): Meeting["own"] {
+  // An empty cluster never replaces data, even data of a cluster without a leader.
+  if (own.hasData !== peer.hasData) return own.hasData || peer.inactive ? "stay" : "dissolve";
+  // The leader of a re-formed cluster welcomes or retires the former members. And a cluster without a leader may
+  // no longer exist: the peer may just have started with an outdated disk.
+  if (related(own, peer) || !peer.hasLeader) return "stay";
+  if (!own.hasData) return own.hasLeader && compareClusters(own, peer) > 0 ? "stay" : "dissolve";
+  if (compareClusters(own, peer) > 0) return "stay";
+  return areSiblings(own, peer) ? "dissolve" : "refuse";
 }
 
-/** A single node with data does not count, because it may have been started with the wrong options. */
-function isInUse({ members, hasData }: Identity): boolean {
-  return hasData && members > 1;
+/** Whether both clusters were re-formed from the same one, as happens if both sides of a partition recover. */
+function areSiblings(a: Identity, b: Identity): boolean {
+  return a.lineage.some((clusterId) => b.lineage.includes(clusterId));
+}
+
+function causeOf(nodeId: string, own: Identity, peerId: string, peer: Identity): string {
+  if (related(own, peer)) return "the cluster was re-formed from a copy without data";
+  if (areSiblings(own, peer)) return "the cluster was recovered twice, on both sides of a partition";
+  return hasNoList(own) && hasNoList(peer)
+    ? "neither node waits for others before it forms a cluster: set nodes or bootstrapExpect"
+    : differenceOf(listOf(nodeId, own), listOf(peerId, peer));
+}
+
+/**
+ * Returns a positive number if `own` takes precedence over `other`: the cluster with more members does, and ties
+ * go to the lower id.
+ */
+function compareClusters(own: Identity, other: Identity): number {
+  if (own.members !== other.members) return own.members - other.members;
+  return (own.clusterId ?? "") < (other.clusterId ?? "") ? 1 : -1;
 }
 
 /** Whether the node would form a cluster by itself. */

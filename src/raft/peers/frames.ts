@@ -56,6 +56,7 @@ export interface LogEnd {
  * - `record`: the answer to a `record-request`. `content` is null if the witness has no such state.
  * - `part`: the next bytes of a frame that is too long to be sent at once. `total`: the length of that frame.
  * - `taken`: acknowledges parts. `bytes`: how much of the long frame has arrived.
+ * - `recover`: lets the receiver re-form its cluster without a majority. Needs the capability `recover`.
  */
 export type RaftFrame =
   | { readonly kind: "identity"; readonly identity: Identity }
@@ -90,7 +91,8 @@ export type RaftFrame =
     readonly expected: string;
     readonly next: string;
   }
-  | { readonly kind: "record"; readonly id: number; readonly content: string | null };
+  | { readonly kind: "record"; readonly id: number; readonly content: string | null }
+  | { readonly kind: "recover" };
 
 /**
  * Maximum bytes of a frame. This is several times the maximum size of the replicated state. It bounds the
@@ -113,6 +115,7 @@ const KINDS: readonly RaftFrame["kind"][] = [
   "record",
   "part",
   "taken",
+  "recover",
 ];
 
 export function encodeFrame(frame: RaftFrame): Bytes {
@@ -149,6 +152,8 @@ function fieldsOf(frame: RaftFrame): unknown[] {
       return [frame.id, frame.total, frame.content];
     case "taken":
       return [frame.id, frame.bytes];
+    case "recover":
+      return [];
   }
 }
 
@@ -160,6 +165,8 @@ export function decodeFrame(bytes: Uint8Array): RaftFrame {
   switch (kind) {
     case "identity":
       return { kind, identity: asIdentity(fields) };
+    case "recover":
+      return { kind };
     case "propose":
       return { kind, plan: asPlan(fields) };
     case "agree":

@@ -33,7 +33,7 @@ export interface Identity {
   readonly lastIndex: number;
   /** Number of members in the node's cluster; 0 if the node belongs to no cluster. */
   readonly members: number;
-  /** Whether the node's replicated state has ever contained user data. */
+  /** Whether the node's replicated state or log has ever contained user data. */
   readonly hasData: boolean;
   /** Whether the node knows a leader. */
   readonly hasLeader: boolean;

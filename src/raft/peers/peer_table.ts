@@ -23,6 +23,7 @@ export class PeerTable {
    * When this table was created. If a node was never connected, it counts as disconnected since that time.
    */
   readonly #madeAt: number;
+  #required: readonly string[] = [];
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -49,8 +50,25 @@ export class PeerTable {
     const peer = this.#peers.get(session.nodeId);
     if (peer?.session !== session) return;
     this.#unname(peer);
-    peer.identity = identity;
-    if (!identity.inactive) this.#byRaftId.set(identity.raftId, peer);
+    peer.identity = this.lacks(session).length === 0 ? identity : { ...identity, inactive: true };
+    if (!peer.identity.inactive) this.#byRaftId.set(identity.raftId, peer);
+  }
+
+  /**
+   * Sets the capabilities that the cluster has enabled. A peer without one of them counts as inactive, so it gets
+   * no entries and does not become a member.
+   */
+  require(capabilities: ReadonlySet<string>): void {
+    if (capabilities.size === this.#required.length) return;
+    this.#required = [...capabilities];
+    for (const { session, identity } of this.#peers.values()) {
+      if (identity !== undefined) this.identified(session, identity);
+    }
+  }
+
+  /** Returns the required capabilities that the peer has not named. */
+  lacks({ capabilities }: Session): string[] {
+    return this.#required.filter((name) => !capabilities.has(name));
   }
 
   /**

@@ -8,6 +8,8 @@ import type { Emitter } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { RaftEvents } from "../contract.ts";
 
+export const DISK_WARNING = "this node cannot use its disk, so it takes no part in the shared state";
+
 /** Time between two attempts to open the storage, in ms. */
 const RETRY_MS = 5_000;
 

@@ -14,17 +14,19 @@ import {
   type RaftEvents,
   type RaftPart,
   type RaftView,
+  type Recovered,
   type ReplicatedMap,
 } from "../contract.ts";
+import { UNNAMED_WITNESS } from "../options.ts";
 import { decodeFrame, encodeFrame, type RaftFrame } from "../peers/frames.ts";
 import type { Identity } from "../peers/identity.ts";
-import { Reopening } from "../storage/reopening.ts";
+import { DISK_WARNING, Reopening } from "../storage/reopening.ts";
 import type { RecordTable } from "./record_table.ts";
 
 const REASON = "this node is a witness: it votes for two other nodes and does not know the leader";
 
 export interface WitnessNodeContext {
-  readonly links: Pick<Links, "nodeId" | "register">;
+  readonly links: Pick<Links, "nodeId" | "greeting" | "register">;
   readonly clock: Clock;
   readonly logger: Logger;
   /**
@@ -91,6 +93,10 @@ export class WitnessNode implements LinkService, RaftPart {
     throw this.#unsupported("state");
   }
 
+  get warning(): string | undefined {
+    return this.#reopening.fault === null ? undefined : DISK_WARNING;
+  }
+
   view(): RaftView {
     const { fault: storageFault } = this.#reopening;
     return {
@@ -111,6 +117,10 @@ export class WitnessNode implements LinkService, RaftPart {
 
   async removeNode(): Promise<void> {
     throw this.#unsupported("removeNode");
+  }
+
+  async recover(): Promise<Recovered> {
+    throw this.#unsupported("recover");
   }
 
   /** Handles a frame from a node. Throws `malformed` if it is invalid. */
@@ -138,7 +148,7 @@ export class WitnessNode implements LinkService, RaftPart {
    */
   #met(session: Session, { expects }: Identity): void {
     if (expects.kind !== "list" || !expects.nodeIds.includes(this.nodeId)) return;
-    if (this.#mistaken.has(session)) return;
+    if (this.#mistaken.has(session) || this.#context.links.greeting.capabilities.has(UNNAMED_WITNESS)) return;
     this.#mistaken.add(session);
     const { nodeId: peer } = session;
     this.#context.logger.error("a peer is configured to treat this witness as an ordinary node", {

@@ -63,6 +63,7 @@ export function apiRoutes(cluster: ServedCluster, options: RouteOptions): HonoAp
     cluster.undrain();
     return Response.json({ status: "serving" });
   });
+  app.post("/recover", async (c) => c.json(await cluster.recover()));
   const shutdown = options.shutdown ?? ((how) => cluster.shutdown(how));
   app.post("/shutdown", (c) => leave(c, cluster, "leaving", shutdown));
   app.all("*", (c) => errorResponse(404, "not-found", `the API has no ${c.req.method} ${c.req.path}`));

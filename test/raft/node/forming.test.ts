@@ -228,29 +228,16 @@ describe("node lists that differ", () => {
     return { smaller, larger };
   }
 
-  test("a cluster with data keeps running if it meets a larger, empty cluster, whose nodes join it after a restart", async () => {
-    const sim = new SimRaft(9);
-    const { smaller, larger } = await meeting(sim, ["a", "b", "c"], ["w", "x", "y", "z"]);
-    expect(await sim.settle((await sim.led(smaller)).map.set("k", "again"))).toBe(2);
-    for (const node of larger) {
-      expect(reasonAt(node)).toContain("this node has left its cluster");
-      await node.kill();
-    }
-    for (const node of larger) {
-      await node.start();
-      await sim.led();
-      expect((await sim.settle(node.map.get("k")))?.revision).toBe(2);
-    }
-    await sim.stop();
-  });
-
-  test("a single node with data cannot stop an empty cluster of several nodes", async () => {
-    const sim = new SimRaft(10);
-    const { smaller, larger } = await meeting(sim, ["a"], ["x", "y", "z"]);
-    expect(await sim.settle((await sim.led(larger)).map.set("k", "first"))).toBe(1);
-    expect(smaller.map(({ raft }) => raft.view().status)).toEqual(["off"]);
-    await sim.stop();
-  });
+  test.each([[["a", "b", "c"]], [["a"]]])(
+    "the nodes of a larger, empty cluster join the cluster %j, which has data",
+    async (nodeIds) => {
+      const sim = new SimRaft(9);
+      const { larger } = await meeting(sim, nodeIds, ["w", "x", "y", "z"]);
+      expect(await sim.settle((await sim.led()).map.set("k", "again"))).toBe(2);
+      for (const node of larger) expect((await sim.settle(node.map.get("k")))?.revision).toBe(2);
+      await sim.stop();
+    },
+  );
 });
 
 test("if a node proposes a cluster and crashes, the others form a cluster with the node that replaces it", async () => {

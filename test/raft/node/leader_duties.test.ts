@@ -58,7 +58,13 @@ describe("LeaderDuties", () => {
         score: () => 50,
       };
       const duties = new LeaderDuties(
-        { clock, peers, roster, voterReplaceAfterMs: 60_000 } as unknown as LeaderDutiesContext,
+        {
+          clock,
+          peers,
+          roster,
+          capabilities: () => [],
+          voterReplaceAfterMs: 60_000,
+        } as unknown as LeaderDutiesContext,
       );
       for (let beat = 0; beat < 21; beat++) {
         duties.attend(member as unknown as RaftMember);

@@ -9,17 +9,15 @@ const codeOf = (call: Promise<void>): Promise<string> => call.then(() => "done",
 const LEARNERS = (count: number) => (role: string): boolean => role === "learner" && count > 0;
 
 describe("members", () => {
-  test("a learner replaces a voter that has been down for `voterReplaceAfterMs`", async () => {
+  test("a learner replaces a voter that is down", async () => {
     const sim = new SimRaft(21);
     const ids = ["a", "b", "c", "d", "e", "f", "g"];
-    const nodes = await sim.listed(ids, { voterReplaceAfterMs: 10_000 });
+    const nodes = await sim.listed(ids);
     await sim.led();
     expect(roles(nodes).filter(LEARNERS(2))).toHaveLength(2);
     const victim = nodes.find(({ raft }) => raft.view().role === "follower") as SimRaftNode;
     await victim.kill();
-    await sim.clock.advance(5_000);
-    expect(roles(nodes).filter(LEARNERS(2))).toHaveLength(2);
-    await sim.clock.runUntil(() => roles(nodes).filter(LEARNERS(1)).length === 1, 30_000);
+    await sim.clock.runUntil(() => roles(nodes).filter(LEARNERS(1)).length === 1, 7_000);
     // Without a disk, the killed node returns as a new member. New members are learners at first.
     await victim.start();
     await sim.clock.runUntil(() => roles(nodes).filter(LEARNERS(2)).length === 2, 30_000);

@@ -143,11 +143,12 @@ describe("a node that returns", () => {
     for (const node of nodes) node.wipe();
     for (const node of nodes) await node.start();
     await sim.led();
+    await sim.settle(a.map.set("other", "of this one"));
     await c.kill();
     c.giveDisk(disk);
     await c.start();
     await sim.clock.advance(15_000);
-    expect(await sim.settle(b.map.set("k", "of this one"))).toBe(1);
+    expect(await sim.settle(b.map.set("k", "of this one"))).toBe(2);
     expect(await read(sim, a, "k")).toBe("of this one");
     expect(c.raft.view().leaderId).toBeNull();
     expect(c.complaints.join()).toContain("a peer is in another cluster");

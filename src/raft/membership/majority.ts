@@ -1,0 +1,121 @@
+/** Notices when the cluster has lost its majority, and forms it anew on request or after `recoverAfterMs`. */
+import { type Clock, sleep } from "../../lib/clock.ts";
+import type { FlotillaError } from "../../lib/errors.ts";
+import type { Logger } from "../../lib/logger.ts";
+import type { Recovered, WaitOptions } from "../contract.ts";
+import type { Reads } from "../map/reads.ts";
+import { type CallContext, Waits } from "../map/waits.ts";
+import { BEAT_MS } from "../member/pulse.ts";
+import type { PeerTable } from "../peers/peer_table.ts";
+import type { Post } from "../peers/post.ts";
+import { needsUpgrade } from "./capabilities.ts";
+import type { Membership } from "./membership.ts";
+import type { Roster } from "./roster.ts";
+
+/** The majority counts as lost after this many ms, so that nodes that start together raise no alarm. */
+const LOST_AFTER_MS = 3_000;
+/** The default timeout of `recover()`. It covers the time in which the links notice that nodes have crashed. */
+const RECOVER_MS = 30_000;
+const CALLS_MAX = 256;
+
+export const MAJORITY_WARNING: string =
+  "the shared state has lost its majority: start the missing nodes again " +
+  "or, if they are gone for good, call cluster.recover() or POST /api/recover";
+
+export interface MajorityContext {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly calls: CallContext;
+  readonly recoverAfterMs: number | undefined;
+  readonly peers: PeerTable;
+  readonly post: Pick<Post, "frame">;
+  readonly reads: Pick<Reads, "barrier">;
+  readonly roster: Pick<Roster, "lacksMajority">;
+  readonly membership: Pick<Membership, "member" | "allowRecovery">;
+}
+
+export class Majority {
+  readonly #context: MajorityContext;
+  readonly #waits: Waits;
+  /** Since when this node has reached no majority; undefined while it does. */
+  #missingSince: number | undefined;
+  #isLost = false;
+  #pendingCalls = 0;
+
+  constructor(context: MajorityContext) {
+    this.#context = context;
+    this.#waits = new Waits("recover the cluster", CALLS_MAX, context.calls);
+  }
+
+  get isLost(): boolean {
+    return this.#isLost;
+  }
+
+  /** Must be called every `BEAT_MS`. */
+  beat(): void {
+    const { clock, logger, roster, calls, recoverAfterMs = Infinity } = this.#context;
+    this.#missingSince = roster.lacksMajority() ? this.#missingSince ?? clock.now() : undefined;
+    const missingMs = clock.now() - (this.#missingSince ?? Infinity);
+    const isLost = missingMs >= LOST_AFTER_MS;
+    if (isLost && !this.#isLost) logger.error(MAJORITY_WARNING, { reason: calls.obstacle() });
+    if (this.#isLost && !isLost) logger.info("the shared state has a majority again");
+    this.#isLost = isLost;
+    const isWanted = missingMs >= (this.#pendingCalls > 0 ? 0 : recoverAfterMs);
+    if (isWanted && this.#oldHolders().length === 0) this.#ask();
+  }
+
+  /** See `Cluster.recover()`. */
+  async recover({ timeoutMs = RECOVER_MS, signal }: WaitOptions): Promise<Recovered> {
+    const { clock, calls, roster, reads, membership } = this.#context;
+    const wait = this.#waits.begin<Recovered>({ timeoutMs, signal });
+    wait.late = () => this.#waits.error("timeout", calls.obstacle() ?? "the leader did not answer");
+    const before = this.#clusterIds();
+    if (before.length === 0) {
+      wait.reject(this.#waits.error("not-found", `no connected node has a copy of it: ${calls.obstacle()}`));
+    }
+    const watch = async (): Promise<void> => {
+      while (wait.open) {
+        const old = roster.lacksMajority() ? this.#oldHolders() : [];
+        if (old.length > 0) throw needsUpgrade("recover the cluster", old);
+        // A leader that has just crashed is still known for a moment. Only an answer proves that one works.
+        const works = await reads.barrier({ timeoutMs: LOST_AFTER_MS }).then(() => true, () => false);
+        const state = membership.member?.state;
+        if (!works || state === undefined) await sleep(clock, BEAT_MS);
+        else wait.resolve({ recovered: !before.includes(state.clusterId), revision: state.revision });
+      }
+    };
+    this.#pendingCalls++;
+    watch().catch((thrown: FlotillaError) => wait.reject(thrown));
+    return await wait.promise.finally(() => this.#pendingCalls--);
+  }
+
+  stop(reason: string): void {
+    this.#waits.stop(reason);
+  }
+
+  /** Lets all connected nodes take part in a recovery. The one with the longest log then carries it out. */
+  #ask(): void {
+    const { peers, post, membership } = this.#context;
+    membership.allowRecovery();
+    for (const { session, identity } of peers.values()) {
+      if (identity?.clusterId && session.capabilities.has("recover")) {
+        post.frame(session, { kind: "recover" });
+      }
+    }
+  }
+
+  /** The clusters of this node and its peers. */
+  #clusterIds(): string[] {
+    const { peers, membership: { member } } = this.#context;
+    const others = [...peers.identities().values()].map(({ clusterId }) => clusterId);
+    return [member?.state.clusterId ?? null, ...others].filter((clusterId) => clusterId !== null);
+  }
+
+  /** The peers that have a copy of the state, but cannot take part in a recovery. */
+  #oldHolders(): string[] {
+    return [...this.#context.peers.values()]
+      .filter(({ identity }) => identity !== undefined && identity.clusterId !== null && !identity.inactive)
+      .filter(({ session }) => !session.capabilities.has("recover"))
+      .map(({ session }) => session.nodeId);
+  }
+}
