@@ -45,7 +45,11 @@ export function createTransport(settings: TransportSettings, context: TransportC
   const { transportType, channelName, advertise = () => undefined } = settings;
   switch (transportType) {
     case "ws": {
-      const nodes = parseNodeList(settings.nodes, { self: context.nodeId, addressRequired: true });
+      const nodes = parseNodeList(settings.nodes, {
+        self: context.nodeId,
+        addressRequired: true,
+        channelName,
+      });
       const { secret, nodeTls: tls } = settings;
       return new WsTransport({ nodes, channelName, advertise, secret, tls }, context);
     }

@@ -14,6 +14,8 @@ export interface NodeListOptions {
   readonly self: string;
   /** Whether every entry needs an address, because the transport dials the nodes. */
   readonly addressRequired: boolean;
+  /** The path at which nodes connect to each other. Default `/cluster`. */
+  readonly channelName?: string;
 }
 
 const FORMS = "ws://host:port/nodeId, wss://host:port/nodeId, ws://host:port or nodeId@host:port";
@@ -21,14 +23,16 @@ const FORMS = "ws://host:port/nodeId, wss://host:port/nodeId, ws://host:port or 
 /**
  * Accepts entries of the forms `ws://host:port/nodeId`, `ws://host:port`, `nodeId@host:port` and `nodeId`;
  * also `wss://` for TLS. IPv6 addresses need brackets, and a nodeId in a URL must be percent-encoded. Merges
- * duplicate entries and keeps the order of the list. A node may have several addresses.
+ * duplicate entries, skips empty ones, and keeps the order of the list. A node may have several addresses.
  *
  * @throws FlotillaError `invalid-option` that names the invalid entry.
  */
 export function parseNodeList(entries: readonly string[], options: NodeListOptions): NodeAddress[] {
   const merged = new Map<string, NodeAddress>();
   for (const entry of entries) {
-    const address = parseEntry(entry.trim());
+    const text = entry.trim();
+    if (text === "") continue;
+    const address = (options.addressRequired ? endpointOf(text, options) : undefined) ?? parseEntry(text);
     const { nodeId, url } = address;
     if (nodeId === options.self) continue;
     if (url === undefined && options.addressRequired) {
@@ -69,6 +73,16 @@ export function isLoopbackUrl(url: string): boolean {
   const { hostname } = new URL(url);
   return ["localhost", "[::1]", "0.0.0.0", "[::]"].includes(hostname) ||
     /^127\.\d+\.\d+\.\d+$/.test(hostname);
+}
+
+/** Parses `ws://host:port/cluster`, the URL at which nodes connect. Its path is not the name of a node. */
+function endpointOf(
+  entry: string,
+  { self, channelName = "/cluster" }: NodeListOptions,
+): NodeAddress | undefined {
+  const url = socketOrigin(entry);
+  if (url === undefined || `/${self}` === channelName) return undefined;
+  return [channelName, `${channelName}/`].includes(new URL(entry).pathname) ? { url } : undefined;
 }
 
 function parseEntry(entry: string): NodeAddress {

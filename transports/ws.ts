@@ -35,8 +35,9 @@ import { AddressBook } from "./ws_addresses.ts";
 import type { AddressesOf, DialLoop } from "./ws_dial_loop.ts";
 import { encodeHello, type Hello } from "./ws_hello.ts";
 import { PacketPool } from "./ws_packet_pool.ts";
-import { type Refusal, WsPath } from "./ws_path.ts";
+import { LEAVING, type Refusal, WsPath } from "./ws_path.ts";
 import { PathTable } from "./ws_path_table.ts";
+import { Refusals } from "./ws_refusals.ts";
 import { subprotocolsOf } from "./ws_subprotocol.ts";
 
 /** How long `stop()` waits for sockets to close before it terminates them. */
@@ -104,6 +105,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
   readonly #table = new PathTable();
   readonly #pool = new PacketPool();
   readonly #book: AddressBook;
+  readonly #refusals: Refusals;
   /** For each path that this node has dialled, the loop that dialled it. */
   readonly #loops = new Map<WsPath, DialLoop>();
   /** Paths whose sockets are not completely closed. */
@@ -148,8 +150,10 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     this.packetBytesMax = options.packetBytesMax ?? PACKET_BYTES_MAX;
     this.features = new Set(this.#private ? ["lossless", "paths", "private"] : ["lossless", "paths"]);
     this.#instance = hex(context.random.bytes(8));
+    this.#refusals = new Refusals(context.clock);
     this.#book = new AddressBook(channelName, {
       context,
+      refusals: this.#refusals,
       dialer: options.dialer ?? dial,
       tls: options.tls,
       addressesOf: options.addressesOf ??
@@ -241,6 +245,10 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
    */
   get isDiscovering(): boolean {
     return this.#book.isDialling || this.#table.provenPaths().some(({ hasNamedPeers }) => !hasNamedPeers);
+  }
+
+  get refusal(): string | undefined {
+    return this.#table.provenPaths().length === 0 ? this.#refusals.current : undefined;
   }
 
   confirm(nodeId: string, path: Path): void {
@@ -339,7 +347,7 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     if (nodeId !== undefined) queueMicrotask(() => this.#sink?.peerGone(nodeId, path));
     if (this.#sink !== undefined) {
       this.#loops.get(path)?.closed(reason);
-      if (wasProven && nodeId !== undefined) this.#book.lost(nodeId);
+      if (wasProven && nodeId !== undefined) this.#book.lost(nodeId, reason === LEAVING);
       // Sends a hello without the lost peer. Only changed hellos are sent, so guests would otherwise not be told
       // when the peer returns.
       if (wasProven) this.#tellLater();

@@ -75,9 +75,9 @@ export class AddressBook {
     for (const loop of this.#loopsTo(nodeId)) loop.rest();
   }
 
-  /** Called when the verified connection to `nodeId` is lost. */
-  lost(nodeId: string): void {
-    for (const loop of this.#loops.values()) loop.lost(nodeId);
+  /** Called when the verified connection to `nodeId` is lost. See `DialLoop.lost()`. */
+  lost(nodeId: string, hasLeft: boolean): void {
+    for (const loop of this.#loops.values()) loop.lost(nodeId, hasLeft);
   }
 
   /** Called when the address that `loop` dials has led back to this node. */

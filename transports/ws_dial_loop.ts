@@ -14,6 +14,7 @@ import type { Socket, SocketEvents } from "../src/lib/socket.ts";
 import type { TlsFiles } from "../src/lib/tls_files.ts";
 import type { TransportContext } from "../src/transport.ts";
 import { isPrivateUrl } from "./node_list.ts";
+import type { Refusals } from "./ws_refusals.ts";
 
 /** Includes the lookup. If the first name server is down, the system asks the second after 5 s (resolv.conf(5)). */
 const DIAL_TIMEOUT_MS = 7_000;
@@ -58,6 +59,7 @@ export interface Dialling {
   readonly dialer: Dialer;
   readonly addressesOf: AddressesOf;
   readonly tls: TlsFiles | undefined;
+  readonly refusals: Refusals;
   /** Returns the subprotocol that this node offers. */
   subprotocol(): string;
   /** Whether `nodeId` is connected and verified, or is this node itself. */
@@ -108,6 +110,10 @@ export class DialLoop {
   /** Whether the loop has warned that a shared host name leads to no other node. */
   #isolationLogged = false;
   #isTried = false;
+  /** Whether the node at this address has left in good order, so that failed attempts are expected. */
+  #hasLeft = false;
+  /** Whether the current attempt dials an address that only this node has. */
+  #isDiallingSelf = false;
 
   constructor({ url, nodeId, shareable, learnt, probedHost }: DialledAddress, dialling: Dialling) {
     const { random } = dialling.context;
@@ -155,9 +161,10 @@ export class DialLoop {
 
   /**
    * Called when the verified connection to `nodeId` is lost. If that node is at this address, redials after a
-   * short delay.
+   * short delay. `hasLeft` is true if the node has stopped in good order.
    */
-  lost(nodeId: string): void {
+  lost(nodeId: string, hasLeft: boolean): void {
+    if (this.#nodeId === nodeId) this.#hasLeft = hasLeft;
     this.#searchBackoff.reset();
     if (this.#state !== "resting") return;
     // Jitter makes it unlikely that both nodes dial each other at the same moment.
@@ -185,7 +192,7 @@ export class DialLoop {
     if (this.#failureLogged) {
       this.#dialling.context.logger.info("a node's address is reachable again", { url: this.url });
     }
-    this.#failureLogged = false;
+    this.#failureLogged = this.#hasLeft = false;
     this.#state = "resting";
     this.#search();
   }
@@ -218,7 +225,9 @@ export class DialLoop {
   #search(): void {
     this.#cancel();
     if (!this.#shareable) return;
-    const { clock } = this.#dialling.context;
+    const { context: { clock }, refusals, isAlone } = this.#dialling;
+    // A refusal is forgotten unless it is repeated.
+    if (refusals.current !== undefined && isAlone()) this.#searchBackoff.reset();
     this.#timer = clock.timer(this.#searchBackoff.next(), () => void this.#dialAnyAddress());
   }
 
@@ -257,6 +266,7 @@ export class DialLoop {
       tls,
     };
     this.#state = "dialling";
+    this.#isDiallingSelf = !isShared && this.#nodeId === this.#dialling.context.nodeId;
     this.#dial = dialer(url, {
       opened: (socket, holdsSmallWrites) => {
         this.#state = "open";
@@ -274,12 +284,13 @@ export class DialLoop {
   }
 
   #failed(reason: string): void {
+    if (!this.learnt && !this.#isDiallingSelf) this.#dialling.refusals.failed(reason);
     if (this.#restIfReached()) return;
     this.#isTried = true;
     if (this.#probedHost !== undefined) return this.stop();
     const { clock, logger, random } = this.#dialling.context;
     if (this.#failures++ === 0) this.#failingSince = clock.now();
-    if (clock.now() - this.#failingSince >= WARNING_AFTER_MS && !this.#failureLogged) {
+    if (clock.now() - this.#failingSince >= WARNING_AFTER_MS && !this.#failureLogged && !this.#hasLeft) {
       logger.warn(UNREACHABLE, { url: this.url, reason });
       this.#failureLogged = true;
     }

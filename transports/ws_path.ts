@@ -20,7 +20,7 @@ const PROOF_TIMEOUT_MS = 10_000;
 const UNPROVEN_QUEUE_BYTES_MAX = 1_048_576;
 const QUEUE_BYTES_MAX = 67_108_864;
 /** The last message of a node that stops. The receiver closes the socket. */
-const LEAVING = "the node is leaving";
+export const LEAVING = "the node is leaving";
 
 /** The reason this node closed a path. `WsTransport.counters` has a counter for each reason. */
 export type Refusal =

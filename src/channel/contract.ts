@@ -221,6 +221,13 @@ export function isChannelOptions(value: unknown): boolean {
     });
 }
 
+/** Returns the `channels` option as text, with its defaults, so that nodes can compare their values. */
+export function describeChannels(channels: ChannelsOptions["channels"]): string {
+  return Object.entries(channels).map(([pattern, { presence, leaveDelayMs = LEAVE_DELAY_MS_DEFAULT }]) =>
+    `${pattern} ${presence ? `with presence and leaveDelayMs ${leaveDelayMs}` : "without presence"}`
+  ).join(", ") || "none";
+}
+
 /** Throws `invalid-option` unless `name` is a valid channel name. */
 export function checkChannelName(name: unknown): asserts name is string {
   if (

@@ -3,7 +3,7 @@ import type { Channel, User } from "../channel/contract.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { ConnectionInfo, ConnectionPage, ListOptions } from "../directory/contract.ts";
 import type { DownReason, LinkStats, PeerStatus } from "../link/contract.ts";
-import type { RaftEvents, RaftView, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
+import type { RaftEvents, RaftView, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
 import type { DeliverOptions, Published, PublishOptions } from "../router/contract.ts";
 import type { NodeRequestHandler, NodeRequestOptions } from "../router/node_requests.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -213,9 +213,14 @@ export interface Cluster {
    * Whether this node accepts clients and has finished its initial sync. The sync takes at most 5 s and tells
    * this node which connections the other nodes have. Meanwhile, messages to unknown connections wait instead
    * of failing with `not-found`. `GET /readyz` exposes this value to load balancers. Already false during
-   * `DrainOptions.noticeMs`.
+   * `DrainOptions.noticeMs`. Also false while a starting node is refused by its broker or by all nodes that answer.
    */
   readonly ready: boolean;
+  /**
+   * The problems that need an operator, each with its remedy, such as a lost majority. `/healthz` shows them to
+   * everybody, so they contain no names or addresses.
+   */
+  readonly warnings: readonly string[];
   /** Starts this node. Does not wait for other nodes: see `ready`. */
   start(): Promise<void>;
   /**
@@ -473,6 +478,15 @@ export interface Cluster {
    * entries would be lost.
    */
   removeNode(nodeId: string, options?: WaitOptions): Promise<void>;
+  /**
+   * Forms the cluster anew after the shared state has lost its majority for good. The connected nodes continue from
+   * the best copy that one of them has, and former members that return give up theirs. Call it on any node, but only
+   * if the missing nodes have stopped: if they still run elsewhere, their later writes are lost.
+   *
+   * Changes nothing if the cluster has a majority. The default timeout is 30 seconds. Rejects with `not-found` if no
+   * connected node has a copy, with `unsupported` if such a node runs an older release, and with `timeout`.
+   */
+  recover(options?: WaitOptions): Promise<Recovered>;
   /** The cluster as this node sees it. */
   view(): ClusterView;
   /** Returns the counters of this node. */

@@ -1,4 +1,5 @@
 import { Channels } from "../channel/channels.ts";
+import { describeChannels } from "../channel/contract.ts";
 import { decodeFromClient, encodePong, isErrorReply, isPing, KIND, withoutData } from "../client_protocol.ts";
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Pace } from "../connection/outbox.ts";
@@ -13,7 +14,13 @@ import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";
 import { PacedCalls } from "../lib/paced_calls.ts";
 import type { ClusterLinks } from "../link/links.ts";
-import { RAFT_PORT, type RaftPart, type ReplicatedMap, type WaitOptions } from "../raft/contract.ts";
+import {
+  RAFT_PORT,
+  type RaftPart,
+  type Recovered,
+  type ReplicatedMap,
+  type WaitOptions,
+} from "../raft/contract.ts";
 import {
   type DeliverOptions,
   NODE_REQUESTS_PORT,
@@ -23,6 +30,7 @@ import {
 import { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { ClusterStreams } from "../stream/streams.ts";
+import { Admittance } from "./admittance.ts";
 import type {
   BroadcastOptions,
   Cluster,
@@ -101,6 +109,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   #state: "new" | "running" | "leaving" | "stopped" = "new";
   #health: Timer | undefined;
   readonly #joining: Joining;
+  readonly #admittance: Admittance;
   #repairs = 0;
   #stopping: Promise<DrainReport> | undefined;
 
@@ -143,6 +152,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#overview = new Overview({ ...parts, statuses: this.#statuses });
     this.#connections = new ConnectionHealth(directory);
     this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
+    this.#admittance = new Admittance(links, clock);
+    // Guests and witnesses need the option only if they use channels.
+    if (!this.#takesNoClients || Object.keys(options.channels).length > 0) {
+      links.greeting.settings.set("channels", describeChannels(options.channels));
+    }
     this.#drainParts = {
       unhandled: { messages: 0 },
       flushes: [],
@@ -206,7 +220,13 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   }
 
   get ready(): boolean {
-    return this.running && !this.#statuses.own.draining && !this.#parts.directory.joining;
+    return this.running && !this.#statuses.own.draining && !this.#parts.directory.joining &&
+      !this.#admittance.check();
+  }
+
+  get warnings(): readonly string[] {
+    const { links, raft } = this.#parts;
+    return this.running ? [links.refusal, raft?.warning].filter((warning) => warning !== undefined) : [];
   }
 
   /**
@@ -222,6 +242,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const { links, directory, raft, options } = this.#parts;
     directory.start();
     directory.joining = true;
+    this.#admittance.start();
     this.#channels.start();
     this.#health = every(options.clock, options.healthCheckIntervalMs, () => this.#checkHealth());
     this.#rebalance?.start();
@@ -573,6 +594,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     await this.#raft.removeNode(nodeId, options);
   }
 
+  async recover(options?: WaitOptions): Promise<Recovered> {
+    return await this.#raft.recover(options);
+  }
+
   view(): ClusterView {
     return this.#overview.view();
   }
@@ -718,6 +743,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   #checkHealth(): void {
     const { directory, options } = this.#parts;
+    this.#admittance.check();
     directory.verify();
     this.#repairs += this.#channels.verify();
     let stale = 0;

@@ -251,10 +251,15 @@ export interface ClusterOptions {
    */
   readonly proposalTimeoutMs?: number | undefined;
   /**
-   * When a voter has been down for this many milliseconds, another member becomes a voter in its place.
-   * Default 60,000.
+   * How long the cluster waits for a node that is down, in milliseconds, before a witness takes its vote or new
+   * features are enabled without it. Another node takes its vote at once. Default 60,000.
    */
   readonly voterReplaceAfterMs?: number | undefined;
+  /**
+   * When the shared state has had no majority for this many milliseconds, the node calls `recover()` by itself. In a
+   * network partition, both sides may then accept writes, and those of one side are lost afterwards. Default: never.
+   */
+  readonly recoverAfterMs?: number | undefined;
   /**
    * Gives a cluster of two nodes a third vote. The value is the nodeId of a third node, or the URL of a Redis
    * (`redis://` or `rediss://`). Set the same value on all nodes. A node that is the witness takes no
@@ -279,6 +284,7 @@ type Optional =
   | "publicUrl"
   | "dataDir"
   | "bootstrapExpect"
+  | "recoverAfterMs"
   | "witness"
   | BrokerUrl;
 type BrokerUrl = "redisConnectionString" | "rabbitMQConnectionString";
@@ -405,6 +411,7 @@ const RULES: OptionRules<ClusterOptions> = {
   heartbeatMs: [milliseconds, "milliseconds above 0"],
   proposalTimeoutMs: [milliseconds, "milliseconds above 0"],
   voterReplaceAfterMs: [milliseconds, "milliseconds above 0"],
+  recoverAfterMs: [milliseconds, "milliseconds above 0"],
   witness: [
     (value) =>
       typeof value === "string" &&
@@ -429,7 +436,7 @@ export function resolveOptions(options: ClusterOptions): ResolvedOptions {
     throw new FlotillaError("invalid-option", `nodeId must be ${RULES.nodeId[1]}`);
   }
   const { pingIntervalMs, peerTimeoutMs, seal, dev, guest, transportType, nodes } = resolved;
-  if (guest && transportType === "ws" && nodes.length === 0) {
+  if (guest && transportType === "ws" && nodes.every((entry) => entry.trim() === "")) {
     throw new FlotillaError(
       "invalid-option",
       "this guest has no node to connect to: the nodes option is empty",
@@ -448,6 +455,13 @@ export function resolveOptions(options: ClusterOptions): ResolvedOptions {
     );
   }
   ticksOf(resolved);
+  // Trimming would cut this node off from the running ones, or from its files.
+  for (const option of ["secret", "clusterName", "nodeId", "dataDir"] as const) {
+    if ([resolved[option] ?? []].flat().every((value) => value === value.trim())) continue;
+    resolved.logger.warn("an option begins or ends with whitespace, which counts as part of its value", {
+      option,
+    });
+  }
   if (seal === "never" && !dev) {
     throw new FlotillaError("invalid-option", 'seal must not be "never" without the option dev');
   }
@@ -491,8 +505,10 @@ export function streamOptionsOf(options: ResolvedOptions): StreamsOptions {
 
 /** Returns the options for `RaftNode`. */
 export function raftOptionsOf(options: ResolvedOptions): RaftNodeOptions {
-  const { electionTimeoutMs, heartbeatMs, proposalTimeoutMs, voterReplaceAfterMs, bootstrapExpect } = options;
-  return { electionTimeoutMs, heartbeatMs, proposalTimeoutMs, voterReplaceAfterMs, bootstrapExpect };
+  const { electionTimeoutMs, heartbeatMs, proposalTimeoutMs } = options;
+  const { voterReplaceAfterMs, recoverAfterMs, bootstrapExpect } = options;
+  const members = { voterReplaceAfterMs, recoverAfterMs, bootstrapExpect };
+  return { electionTimeoutMs, heartbeatMs, proposalTimeoutMs, ...members };
 }
 
 /** Returns `address` as it is written in a URL, where IPv6 addresses need brackets. */

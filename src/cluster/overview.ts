@@ -45,12 +45,12 @@ export class Overview implements NodeKnowledge {
     };
   }
 
-  /** Returns this node first, then every peer that it has been connected to since startup. */
+  /** Returns this node first, then the peers that are connected or have failed. Omits those that have left. */
   nodes(): NodeView[] {
     const { links, directory } = this.#context;
     const seen = [
       { nodeId: links.nodeId, status: "up" as const, latencyMs: 0, quality: 100 },
-      ...links.peers().map(({ nodeId, status, latencyMs, quality }) => ({
+      ...links.peers().filter(({ hasLeft }) => !hasLeft).map(({ nodeId, status, latencyMs, quality }) => ({
         nodeId,
         status,
         latencyMs,

@@ -159,7 +159,9 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
     reasons.push("the node sends its clients to other nodes");
   } else if (view.nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {
     reasons.push("the node will soon send its clients to other nodes");
-  } else if (!cluster.ready) reasons.push("the node does not know the connections of the other nodes yet");
+  } else if (!cluster.ready) {
+    reasons.push("the node does not know the connections of the other nodes yet", ...cluster.warnings);
+  }
   const problem = hostingProblem(c, cluster);
   if (problem !== undefined) reasons.push(`clients cannot connect: ${problem}`);
   if (reasons.length === 0) return Response.json({ status: "ready", ...warningsOf(cluster) });
@@ -171,9 +173,8 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
  * The HTTP status stays 200, because restarting the node or moving its clients would not help. These routes
  * need no token, so the warnings omit details. `/api/cluster` has the details.
  */
-function warningsOf(cluster: ServedCluster): { readonly warnings?: readonly string[] } {
-  if (!cluster.running || cluster.view().raft.storageFault === null) return {};
-  return { warnings: ["this node cannot use its disk, so it takes no part in the shared state"] };
+function warningsOf({ warnings }: ServedCluster): { readonly warnings?: readonly string[] } {
+  return warnings.length === 0 ? {} : { warnings };
 }
 
 /**

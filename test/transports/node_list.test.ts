@@ -58,7 +58,6 @@ describe("parseNodeList", () => {
   });
 
   test.each([
-    [""],
     ["http://host:1/b"],
     ["ws://"],
     ["ws://host:99999/b"],
@@ -77,6 +76,14 @@ describe("parseNodeList", () => {
     const message = refusal(() => parse(entry));
     expect(message).toContain("nodes: entry ");
     expect(message).toContain(JSON.stringify(entry).slice(0, 70));
+  });
+
+  test("parseNodeList() skips the empty entries that a trailing comma leaves", () => {
+    expect(parse(..."ws://b:1, ws://c:1, ".split(","))).toEqual(parse("ws://b:1", "ws://c:1"));
+  });
+
+  test("parseNodeList() does not take the path at which nodes connect for a nodeId", () => {
+    expect(parse("ws://b:1/cluster", "ws://c:1/cluster/")).toEqual(parse("ws://b:1", "ws://c:1"));
   });
 
   test("parseNodeList() rejects a list with the same address for two nodes", () => {

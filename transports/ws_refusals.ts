@@ -1,0 +1,41 @@
+/** Remembers whether the nodes at the configured addresses refuse this node, as opposed to not answering. */
+import type { Clock } from "../src/lib/clock.ts";
+import { CLOSE } from "../src/lib/close_codes.ts";
+
+/** A refusal is forgotten after this many ms. That is longer than the pause between two attempts to dial. */
+const REMEMBERED_MS = 20_000;
+
+/**
+ * The remedy for each kind of refusal, by the text with which a dial failed. The runtimes report no codes. A status
+ * such as 503 is no refusal, because a load balancer sends it to the first node.
+ */
+const REMEDIES: readonly (readonly [RegExp, string])[] = [
+  [
+    new RegExp(`socket: ${CLOSE.unauthorized}\\b|: 40[13]$`),
+    "set the option secret to the same text on all nodes",
+  ],
+  [/wrong-cluster/, "set the option clusterName to the same text on all nodes"],
+  [/certificate|UnknownIssuer|\balert\b/i, "check the certificates and the option nodeTls"],
+  [/wrong.version.number/i, "it does not use TLS there, so write ws:// in the option nodes"],
+];
+
+export class Refusals {
+  readonly #clock: Clock;
+  #latest: { readonly remedy: string; readonly at: number } | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** See `ClusterTransport.refusal`. */
+  get current(): string | undefined {
+    const latest = this.#latest;
+    if (latest === undefined || this.#clock.now() - latest.at > REMEMBERED_MS) return undefined;
+    return `every node that answers refuses this one: ${latest.remedy}`;
+  }
+
+  failed(reason: string): void {
+    const remedy = REMEDIES.find(([pattern]) => pattern.test(reason))?.[1];
+    if (remedy !== undefined) this.#latest = { remedy, at: this.#clock.now() };
+  }
+}
