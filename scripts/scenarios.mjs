@@ -100,6 +100,7 @@ export const scenarios = {
       "test/raft/node/forming.test.ts",
       "test/raft/node/reforming.test.ts",
       "test/raft/node/members.test.ts",
+      "test/raft/node/orchestrator.test.ts",
       "test/raft/node/linearizable.test.ts",
     ],
   },
@@ -147,6 +148,11 @@ export const scenarios = {
       "test/processes/leaving/at_once.mixed.test.ts",
       "test/processes/leaving/killed.mixed.test.ts",
     ],
+  },
+  upgrade: {
+    claim:
+      "The nodes of a 411be956 cluster are replaced one by one under traffic. SDKs of both releases stay connected, and no acknowledged write is lost. Needs the git history.",
+    files: ["test/processes/upgrade/upgrade.verify.ts"],
   },
   processes: {
     claim:
