@@ -4,7 +4,7 @@
  * big-endian.
  *
  *   message    0 | payload                               a binary message of the application, both ways
- *   hello      1 | JSON { connectionId, nodeId, messageBytesMax }
+ *   hello      1 | JSON { connectionId, nodeId, messageBytesMax, capabilities }
  *                                                        node → client, always the first message
  *   open       2 | stream u32 | JSON StreamHead          node → client
  *   data       3 | stream u32 | payload
@@ -37,6 +37,8 @@
  *   ping      19                                         client → node: sent when the node is silent
  *   renewal   20 | query string                          client → node: new credentials, as parameters for the
  *                                                        URL with which the client has connected
+ *   capabilities 21 | names, separated by spaces         client → node: those capabilities of the hello that the
+ *                                                        client has, too. Not sent if there are none
  *   request   32 | number u32 | ageMs u32 | sender (12 bytes) | topic u8 | format u8 | payload
  *                                                        both ways: wants a reply. If the connection is lost
  *                                                        before the reply arrives, the client repeats the
@@ -97,9 +99,17 @@ export const KIND = {
   finished: 18,
   ping: 19,
   renewal: 20,
+  capabilities: 21,
   request: 32,
   reply: 33,
 } as const;
+
+/**
+ * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
+ * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
+ */
+export const CAPABILITIES: readonly string[] = [];
+const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
 export const TOPIC = {
@@ -261,6 +271,8 @@ export type ToClient =
      * frame states no limit.
      */
     readonly messageBytesMax: number;
+    /** The capabilities that both the node and this SDK have. */
+    readonly capabilities: readonly string[];
   }
   | { readonly kind: "open"; readonly stream: number; readonly head: StreamHead }
   | { readonly kind: "data"; readonly stream: number; readonly payload: Bytes }
@@ -381,7 +393,10 @@ function decodeExchange(frame: Bytes): RequestFrame | ReplyFrame | undefined {
 // --- To the client ---
 
 export function encodeHello(connectionId: string, nodeId: string, messageBytesMax?: number): Bytes {
-  return withText(headed(KIND.hello), JSON.stringify({ connectionId, nodeId, messageBytesMax }));
+  return withText(
+    headed(KIND.hello),
+    JSON.stringify({ connectionId, nodeId, messageBytesMax, capabilities: CAPABILITIES }),
+  );
 }
 
 export function encodeOpen(stream: number, head: StreamHead): Bytes {
@@ -543,12 +558,13 @@ export function decodeToClient(frame: Bytes): ToClient {
   const kind = frame[0];
   if (kind === KIND.message) return { kind: "message", payload: frame.subarray(1) };
   if (kind === KIND.hello) {
-    const { connectionId, nodeId, messageBytesMax } = jsonIn(frame, 1);
+    const { connectionId, nodeId, messageBytesMax, capabilities } = jsonIn(frame, 1);
     return {
       kind: "hello",
       connectionId: text("connectionId", connectionId),
       nodeId: text("nodeId", nodeId),
       messageBytesMax: Number(messageBytesMax),
+      capabilities: CAPABILITIES.filter((name) => Array.isArray(capabilities) && capabilities.includes(name)),
     };
   }
   if (kind === KIND.goodbye) {
@@ -622,6 +638,17 @@ export function isPing(frame: Bytes): boolean {
 /** Whether `frame` announces a long message. Check this first, because `decodeFromClient` rejects such frames. */
 export function isLong(frame: Bytes): boolean {
   return frame[0] === KIND.long && frame.byteLength === LONG_FRAME_BYTES;
+}
+
+export function encodeCapabilities(names: readonly string[]): Bytes {
+  return withText(headed(KIND.capabilities), names.join(" "));
+}
+
+/** Returns the capabilities that both the client and this node have. @throws FlotillaError `malformed` */
+export function decodeCapabilities(frame: Bytes): readonly string[] {
+  if (frame.byteLength > CAPABILITIES_BYTES_MAX) throw malformed("its list of capabilities is too long");
+  const names = textIn(frame, 1).split(" ");
+  return CAPABILITIES.filter((name) => names.includes(name));
 }
 
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {

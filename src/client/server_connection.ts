@@ -2,6 +2,7 @@ import {
   announcementOf,
   decodeToClient,
   encodeCancel,
+  encodeCapabilities,
   encodeCredit,
   encodeFinished,
   encodeRenewal,
@@ -96,6 +97,7 @@ export class ServerConnection implements StreamFeedback {
     this.nodeId = hello.nodeId;
     this.#messageBytesMax = hello.messageBytesMax;
     this.#socket = socket;
+    if (hello.capabilities.length > 0) socket.send(encodeCapabilities(hello.capabilities));
     this.#settings = settings;
     this.#watch = new SilenceWatch(settings.clock, settings.heartbeatTimeoutMs, socket, () => {
       // Does not drop a closing socket, which may still be sending data. The close timeout will end it.

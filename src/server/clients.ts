@@ -1,6 +1,7 @@
 import {
   announcementOf,
   checkErrorLength,
+  decodeCapabilities,
   decodeFromClient,
   encodeHello,
   encodeMessage,
@@ -280,6 +281,7 @@ class Client implements ConnectionSink {
   onDrain: (() => void) | undefined = undefined;
   messagesIn = 0;
   isUploading = false;
+  capabilities: readonly string[] | undefined = undefined;
   /** Undefined if the client's credentials do not expire. */
   expiry: Expiry | undefined = undefined;
   readonly envelope: ((message: Bytes) => Bytes) | undefined;
@@ -363,6 +365,7 @@ class Client implements ConnectionSink {
       return this.#accepts(message) ? this.#message(message) : undefined;
     }
     try {
+      if (data[0] === KIND.capabilities) return void (this.capabilities = decodeCapabilities(data));
       const frame = data[0] === KIND.request ? decodeFromClient(data) : undefined;
       if (frame?.kind === "request") return this.#accepts(frame.data) ? this.#request(frame) : undefined;
       checkErrorLength(data);

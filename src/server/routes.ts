@@ -160,7 +160,10 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
   } else if (view.nodes.some(({ nodeId, draining }) => nodeId === cluster.nodeId && draining)) {
     reasons.push("the node will soon send its clients to other nodes");
   } else if (!cluster.ready) {
-    reasons.push("the node does not know the connections of the other nodes yet", ...cluster.warnings);
+    reasons.push(
+      "the node does not know the connections of the other nodes yet",
+      ...warningsOf(cluster).warnings ?? [],
+    );
   }
   const problem = hostingProblem(c, cluster);
   if (problem !== undefined) reasons.push(`clients cannot connect: ${problem}`);
@@ -173,7 +176,7 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
  * The HTTP status stays 200, because restarting the node or moving its clients would not help. These routes
  * need no token, so the warnings omit details. `/api/cluster` has the details.
  */
-function warningsOf({ warnings }: ServedCluster): { readonly warnings?: readonly string[] } {
+function warningsOf({ warnings = [] }: ServedCluster): { readonly warnings?: readonly string[] } {
   return warnings.length === 0 ? {} : { warnings };
 }
 

@@ -1,3 +1,4 @@
+import { DISK_WARNING } from "../../src/raft/storage/reopening.ts";
 import { CHANNELS_DEFAULTS } from "../../src/channel/contract.ts";
 import { InfoEncoder } from "../../src/channel/member_info.ts";
 import { RecentCloses } from "../../src/channel/recent_closes.ts";
@@ -91,6 +92,9 @@ export class FakeCluster implements ServedCluster {
   messageBytesMax: number = 64 * 1024;
   goodbye: string | null = null;
   storageFault: string | null = null;
+  get warnings(): readonly string[] {
+    return this.storageFault === null ? [] : [DISK_WARNING];
+  }
   failure: Error | undefined;
   hasRoomForClient = true;
   /** The port on which the server listens. */
