@@ -33,9 +33,13 @@ export function afterClose({ code, reason, redirect }: ClientClose, from: URL): 
 
 /** Parses a `ws:` or `wss:` URL. Returns undefined for anything else. */
 export function socketUrl(given: string | URL | undefined): URL | undefined {
-  if (given === undefined || !URL.canParse(String(given))) return undefined;
-  const url = new URL(given);
-  return url.protocol === "ws:" || url.protocol === "wss:" ? url : undefined;
+  try {
+    const url = new URL(String(given));
+    return url.protocol === "ws:" || url.protocol === "wss:" ? url : undefined;
+  } catch {
+    // Safari has `URL.canParse` only from version 17.
+    return undefined;
+  }
 }
 
 /** Reads the URL in the close reason of a leaving node: `{"redirect":"ws://…"}`. */

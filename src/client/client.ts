@@ -17,6 +17,7 @@ import type {
   RequestOptions,
 } from "./contract.ts";
 import { closeOf, type Dialler } from "./dialler.ts";
+import { requireStreams } from "./globals.ts";
 import { isReachable, onNetworkChange } from "./network.ts";
 import { type Handling, Requests } from "./requests.ts";
 import { SeenPublications } from "./seen_publications.ts";
@@ -155,6 +156,7 @@ export class Client implements FlotillaClient {
     name: Name,
     listener: (event: ClientEvents[Name]) => void,
   ): Unsubscribe {
+    if (name === "stream") requireStreams();
     return this.#events.on(name, listener);
   }
 

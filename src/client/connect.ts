@@ -13,6 +13,7 @@ import {
   type WebSocketConstructor,
 } from "./contract.ts";
 import { Dialler, requireSocketUrl } from "./dialler.ts";
+import { requireGlobals } from "./globals.ts";
 
 /**
  * Connects to a cluster. Resolves when a node has accepted the client. If this connection is lost later, the
@@ -22,7 +23,8 @@ import { Dialler, requireSocketUrl } from "./dialler.ts";
  * next one. Put credentials into the query of the URL, or use the `query` option if the credentials expire.
  * @throws FlotillaError
  * - `unauthorized`: the node refused the client (close code 4001)
- * - `unsupported`: the server does not speak the subprotocol `flotilla.v1`, or the runtime has no WebSocket
+ * - `unsupported`: the server does not speak the subprotocol `flotilla.v1`, or the runtime lacks a global,
+ *   such as `WebSocket`
  * - `malformed`: the node broke the protocol
  * - `timeout`: no node accepted the client within `connectTimeoutMs`
  * - `aborted`: the `signal` was aborted
@@ -34,6 +36,7 @@ export async function connect(
   url: string | URL | readonly (string | URL)[],
   options: ConnectOptions = {},
 ): Promise<FlotillaClient> {
+  requireGlobals();
   const settings = settingsOf(options);
   const urls = (Array.isArray(url) ? url : [url]) as readonly (string | URL)[];
   if (urls.length === 0) {

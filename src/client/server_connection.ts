@@ -19,6 +19,7 @@ import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
 import type { Socket } from "../lib/socket.ts";
 import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts";
+import { hasStreams } from "./globals.ts";
 import { Incoming, type StreamFeedback } from "./incoming.ts";
 import { SilenceWatch } from "./silence_watch.ts";
 
@@ -282,6 +283,7 @@ export class ServerConnection implements StreamFeedback {
         if (this.#streams.has(stream)) {
           throw malformed(`stream ${stream} is open already`);
         }
+        if (!hasStreams()) return this.cancelled(stream, "the client has no ReadableStream");
         const incoming = new Incoming(stream, head, this, this.#settings);
         this.#streams.set(stream, incoming);
         if (this.#events?.stream(incoming) !== true) incoming.cancel("nobody listens for streams");

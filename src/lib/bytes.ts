@@ -1,11 +1,12 @@
 /** A byte array whose buffer is not a SharedArrayBuffer. */
 export type Bytes = Uint8Array<ArrayBuffer>;
 
-export const encoder: TextEncoder = new TextEncoder();
-const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+// Both are created on first use, so that the SDK can be imported where they are missing or polyfilled later.
+let encoder: TextEncoder | undefined;
+let strictDecoder: Pick<TextDecoder, "decode"> | undefined;
 
 export function utf8(text: string): Bytes {
-  return encoder.encode(text);
+  return (encoder ??= new TextEncoder()).encode(text);
 }
 
 /** Caches the latest result of `sharedUtf8()`. A microtask clears the cache. */
@@ -18,9 +19,18 @@ export function sharedUtf8(text: string): Bytes {
   return latest.bytes;
 }
 
-/** Decodes UTF-8. Throws a TypeError when `bytes` are not valid UTF-8. */
+/** Decodes UTF-8. Throws when `bytes` are not valid UTF-8. */
 export function fromUtf8(bytes: Uint8Array): string {
-  return strictDecoder.decode(bytes);
+  return (strictDecoder ??= newStrictDecoder()).decode(bytes);
+}
+
+function newStrictDecoder(): Pick<TextDecoder, "decode"> {
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+  } catch {
+    // React Native may have no `TextDecoder`, and its polyfills refuse `fatal`. This is slower, but as strict.
+    return { decode: (bytes: Uint8Array) => decodeURIComponent(hex(bytes).replace(/../g, "%$&")) };
+  }
 }
 
 export function concatBytes(...parts: readonly Uint8Array[]): Bytes {

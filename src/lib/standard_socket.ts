@@ -32,6 +32,7 @@ const OPEN = 1;
  */
 export interface StandardWebSocket {
   readonly readyState: number;
+  /** Undefined in React Native. */
   readonly bufferedAmount: number;
   binaryType: string;
   send(data: string | Bytes): void;
@@ -112,7 +113,7 @@ class StandardSocket implements Socket {
   }
 
   get bufferedBytes(): number {
-    return this.#ws.bufferedAmount;
+    return this.#ws.bufferedAmount ?? 0;
   }
 
   send(data: string | Bytes): boolean {
@@ -128,7 +129,7 @@ class StandardSocket implements Socket {
     }
     if (this.#events?.drain === undefined) return true;
     // The buffer may have drained since the last poll. The next poll must still see that decrease.
-    this.#lastBufferedBytes = Math.max(this.#lastBufferedBytes, this.#ws.bufferedAmount);
+    this.#lastBufferedBytes = Math.max(this.#lastBufferedBytes, this.bufferedBytes);
     if (this.#lastBufferedBytes > 0 && this.#drainTimer === undefined) this.#pollDrain();
     return true;
   }
@@ -205,7 +206,7 @@ class StandardSocket implements Socket {
       ? 0
       : Math.min(DRAIN_POLL_MS_MAX, polls - DRAIN_QUICK_POLLS + 1);
     this.#drainTimer = this.#clock.timer(delayMs, () => {
-      const bufferedBytes = this.#ws.bufferedAmount;
+      const { bufferedBytes } = this;
       const fell = bufferedBytes < this.#lastBufferedBytes;
       this.#lastBufferedBytes = bufferedBytes;
       if (bufferedBytes === 0) this.#drainTimer = undefined;
