@@ -19,7 +19,7 @@
  * ```
  * @module
  */
-export { type ClusterOptions, createCluster } from "./src/deprecated/entry.ts";
+export { type ClusterOptions, createCluster } from "./src/create_public.ts";
 export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/cluster/contract.ts";
 export type { RankWeights } from "./src/cluster/rank_targets.ts";

@@ -45,6 +45,15 @@ export function withoutAllowInsecure<Options extends { readonly secret?: Secret 
   return (allowInsecure ? { ...rest, secret: options.secret ?? PUBLIC_SECRET } : rest) as Options;
 }
 
+/** Lets the clients of a node with `allowInsecure` choose their ids. */
+export function trustingIds<Cluster extends { readonly serving: object }>(
+  cluster: Cluster,
+  { allowInsecure }: DeprecatedClusterOptions,
+): Cluster {
+  if (allowInsecure) Object.assign(cluster.serving, { trustsIds: true });
+  return cluster;
+}
+
 interface ClusterSuccessors {
   readonly nodeId: string;
   readonly secret?: Secret | undefined;

@@ -2,12 +2,17 @@
 import * as transports from "../../transports/mod.ts";
 import type { DrainOptions } from "../cluster/contract.ts";
 import type { ClusterOptions as CurrentOptions } from "../cluster/options.ts";
+import type { ClusterOptions } from "../create_public.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import * as parts from "../parts.ts";
 import type { HttpContext } from "../server/upgrade.ts";
 import type { MemoryHub } from "../testing.ts";
-import { type ClusterOptions, trustingIds } from "./entry.ts";
-import { currentClusterOptions, type DeprecatedClusterOptions, withoutAllowInsecure } from "./options.ts";
+import {
+  currentClusterOptions,
+  type DeprecatedClusterOptions,
+  trustingIds,
+  withoutAllowInsecure,
+} from "./options.ts";
 
 type Insecure = Pick<DeprecatedClusterOptions, "allowInsecure">;
 type Transport = transports.ClusterTransport;

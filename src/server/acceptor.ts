@@ -97,7 +97,7 @@ export function acceptor(
       throw new FlotillaError("invalid-option", `cannot accept ${shown(webSocket)}: it is not a WebSocket`);
     }
     const read = readHandshake(handshake, settings.proxies);
-    ensureTlsBackpressure(handshake.socket);
+    ensureTlsBackpressure(handshake.socket, settings.logger);
     const closeCount = serving.channels.recentCloses.count;
     // On Deno, the socket stays CONNECTING until the upgrade response has been sent.
     if (!("addEventListener" in webSocket) || webSocket.readyState !== CONNECTING) {

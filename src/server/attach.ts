@@ -17,6 +17,7 @@ import {
   httpRoutes,
   nodeRoutes,
 } from "./routes.ts";
+import { earlyCloseOf } from "./server_close.ts";
 import type { ServedCluster } from "./serving.ts";
 import { wantsWebSocket } from "./sockets/exchange.ts";
 import type { NodeHandlers } from "./sockets/node.ts";
@@ -52,6 +53,8 @@ export interface Attachment {
  * Accepts clients and other nodes at the port of a `node:http` server that the application has started, for
  * example with Express or Fastify. Handles only WebSocket upgrades for `path` and for the cluster's
  * `channelName`. The application gets all other requests, as before.
+ *
+ * `server.close()` neither closes the cluster's sockets nor waits for them. `cluster.shutdown()` closes them.
  *
  * @example
  * ```ts
@@ -117,6 +120,8 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
     });
   };
 
+  const earlyClose = earlyCloseOf(server);
+  earlyClose.addCluster(cluster);
   let isClosed = false;
   intercept(server, {
     wantsUpgrade: (url) => !isClosed && [path, acceptor?.channelName].includes(pathOf(url ?? "")),
@@ -125,6 +130,7 @@ export function attach(cluster: ServedCluster, server: HttpServer, options: Atta
       // The stream may fail before the handlers are ready. Without a listener, its error would end the
       // process.
       stream.on("error", ignore);
+      earlyClose.addStream(stream);
       handle(stream, (handlers) => handlers.upgrade(incoming, stream, head));
     },
     request: (incoming, outgoing) => handle(incoming, (handlers) => handlers.request(incoming, outgoing)),

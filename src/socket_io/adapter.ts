@@ -2,6 +2,7 @@ import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { warnOfMissingPart } from "../lib/private_parts.ts";
 import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
 import type { Acknowledgements } from "./acknowledgements.ts";
 import {
@@ -29,7 +30,7 @@ const TOO_BUSY = "a server was too busy to finish in time";
 export interface SocketIoNamespace {
   readonly name: string;
   /** Calls the application's listeners for an event from another server. */
-  _onServerSideEmit(args: unknown[]): void;
+  _onServerSideEmit?(args: unknown[]): void;
 }
 
 /**
@@ -295,7 +296,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "disconnect":
         return super.disconnectSockets(optionsOf(message.to), message.close);
       case "emit":
-        return this.#events._onServerSideEmit([...message.args]);
+        return void this.#emitLocally([...message.args]);
       case "emitWithAck":
         // Without this wait, the answer could overtake the events that the listener has emitted.
         return this.#acknowledged(message.args).finally(() => this.#servers.batchSent());
@@ -306,6 +307,24 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       case "count":
         return true;
     }
+  }
+
+  /** Calls the listeners for an event from another server. Returns false if this version of Socket.IO cannot. */
+  #emitLocally(args: unknown[]): boolean {
+    if (typeof this.#events._onServerSideEmit !== "function") {
+      const effect = "this server misses the events of serverSideEmit()";
+      warnOfMissingPart(this.#cluster.serving.logger, "_onServerSideEmit of Socket.IO's namespaces", effect);
+      return false;
+    }
+    this.#events._onServerSideEmit(args);
+    return true;
+  }
+
+  /** Removes a socket's callback for an acknowledgement. */
+  #forgetCallback({ acks }: { readonly acks?: unknown }, packetId: unknown): void {
+    if (acks instanceof Map) return void acks.delete(packetId);
+    const effect = "unanswered events take memory until their client disconnects";
+    warnOfMissingPart(this.#cluster.serving.logger, "acks of Socket.IO's sockets", effect);
   }
 
   countTargets(message: Message): number {
@@ -328,7 +347,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       if (missing === 0 || !("id" in packet)) return;
       // Removes the callbacks for acknowledgements that never arrived. Socket.IO removes them only on the
       // server that emitted the event.
-      void asked.then((sockets) => sockets.forEach(({ acks }) => acks.delete(packet.id)));
+      void asked.then((sockets) => sockets.forEach((socket) => this.#forgetCallback(socket, packet.id)));
     });
     super.broadcastWithAck(packet, optionsOf(to), (clients) => missing = clients, (value: unknown) => {
       this.#acknowledgements.send(nodeId, eventId, value);
@@ -403,7 +422,7 @@ export class ClusterAdapter extends Adapter implements LocalNamespace<Message> {
       // Encodes at once, because the listener may change the value after this call.
       const acknowledge = (value: unknown): void =>
         attempt(() => answer({ isMissing: false, value: encodeValue(value) }));
-      attempt(() => this.#events._onServerSideEmit([...args, acknowledge]));
+      attempt(() => this.#emitLocally([...args, acknowledge]) || answer({ isMissing: true }));
     });
   }
 }

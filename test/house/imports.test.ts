@@ -133,7 +133,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "create",
-    may: [...BELOW_CLUSTER, "cluster", "server", "transports"],
+    may: [...BELOW_CLUSTER, "cluster", "server", "transports", "old options"],
     types: ["cluster contract"],
     because: "the composition root",
   },
@@ -220,6 +220,7 @@ const importsIn = (file: string): Import[] => importsByFile.get(file) ?? [];
 function roomOf(file: string): string {
   if (file === "mod.ts") return "mod";
   if (file === "src/cluster/contract.ts") return "cluster contract";
+  if (file === "src/create_public.ts") return "create";
   if (file === "src/deprecated/options.ts") return "old options";
   if (file.startsWith("transports/")) return "transports";
   if (/^src\/raft\/(contract|options)\.ts$/.test(file)) return "raft contract";

@@ -1193,3 +1193,14 @@ test("createAdapter() throws if its argument is not a cluster", () => {
     "cannot create an adapter for undefined: it must be what createCluster() returns",
   );
 });
+
+test("a server warns, and does not keep the caller waiting, if Socket.IO lacks _onServerSideEmit", async () => {
+  const parts = [], warn = (_message, { part }) => parts.push(part);
+  await using servers = new TestServers();
+  const a = await servers.start("a");
+  const b = await servers.start("b", { logger: { debug() {}, info() {}, warn, error: warn } });
+  b.io.of("/")._onServerSideEmit = undefined;
+  a.io.serverSideEmit("news");
+  await expect(a.io.serverSideEmitWithAck("question")).rejects.toThrow("missing 1 responses");
+  expect(parts).toEqual([expect.stringContaining("_onServerSideEmit")]);
+});

@@ -71,8 +71,17 @@ export function upgradeRequest(
   return server.upgrade(request, { data: new Attached(wanted, sockets), headers });
 }
 
+const ATTACHED: unique symbol = Symbol.for("flotilla.attached");
+const GIVEN: unique symbol = Symbol.for("flotilla.given");
+
+/** Unlike `instanceof`, also true for a socket that opened before `bun --hot` ran this module again. */
+function isAttached(data: unknown): data is Attached {
+  return (data as Partial<Attached> | null | undefined)?.[ATTACHED] === true;
+}
+
 /** The `data` of a socket that this library has upgraded. */
 class Attached {
+  readonly [ATTACHED] = true;
   /** The pending upgrade. Cleared once the socket opens, so that the request can be garbage-collected. */
   #wanted: WantedUpgrade | undefined;
   readonly #sockets: OpenSockets;
@@ -91,8 +100,8 @@ class Attached {
   }
 }
 
-/** The sockets that the application has upgraded and then given to the cluster. */
-const given = new WeakMap<BunWebSocket, BunSocket>();
+/** The sockets that the application has upgraded and then given to the cluster. Survives `bun --hot`. */
+const given = (globalThis as { [GIVEN]?: WeakMap<BunWebSocket, BunSocket> })[GIVEN] ??= new WeakMap();
 
 /**
  * Takes over a socket that the application has upgraded. The application must have passed the handlers of
@@ -107,7 +116,7 @@ export function openGiven(ws: BunWebSocket, wanted: WantedUpgrade, sockets: Open
 }
 
 function rawOf(ws: BunWebSocket): BunSocket | undefined {
-  return ws.data instanceof Attached ? ws.data.raw : given.get(ws);
+  return isAttached(ws.data) ? ws.data.raw : given.get(ws);
 }
 
 function socketOf(ws: BunWebSocket): ServerSocket | undefined {
@@ -145,7 +154,7 @@ export function bunSockets<Own extends Partial<BunSocketHandlers> & object>(
     // 0 disables Bun's backpressure limit. With a limit, Bun silently drops messages when the send buffer is
     // full.
     backpressureLimit: 0,
-    open: (ws) => ws.data instanceof Attached ? ws.data.open(ws) : own?.open?.(ws),
+    open: (ws) => isAttached(ws.data) ? ws.data.open(ws) : own?.open?.(ws),
     message(ws, data) {
       const socket = socketOf(ws);
       if (socket === undefined) return own?.message?.(ws, data);
@@ -213,7 +222,7 @@ class BunSocket implements RawSocket {
   constructor(ws: BunWebSocket, wanted: WantedUpgrade, sockets: OpenSockets) {
     this.#ws = ws;
     this.#isNode = wanted.isNode === true;
-    this.#corks = ws.data instanceof Attached ? turnCorks : microtaskCorks;
+    this.#corks = isAttached(ws.data) ? turnCorks : microtaskCorks;
     this.#lingering = sockets.lingeringBuffers;
     this.owner = sockets.adopt(this, wanted);
   }

@@ -1,3 +1,5 @@
+import type { Logger } from "../../lib/logger.ts";
+import { warnOfMissingPart } from "../../lib/private_parts.ts";
 import { hiddenProperty } from "./hidden_property.ts";
 
 /** The undocumented native handle of a socket of `node:net` or `node:tls`. */
@@ -12,6 +14,7 @@ interface Handle {
 
 interface SocketInternals {
   readonly _handle?: Handle | null;
+  readonly encrypted?: boolean;
   /** Counts decrypted bytes. */
   readonly bytesRead?: number;
   destroy?(): void;
@@ -23,6 +26,8 @@ interface SocketInternals {
  */
 const UNDECRYPTED_BYTES_MAX = 262_144;
 
+const UNGUARDED = "a TLS client can fill the memory; let a proxy terminate TLS";
+
 const patched = new WeakSet<Handle>();
 
 /**
@@ -30,12 +35,17 @@ const patched = new WeakSet<Handle>();
  * a limit, so a single client could use up the memory. Also enforces `UNDECRYPTED_BYTES_MAX`.
  * Does nothing for other sockets and runtimes. Idempotent.
  */
-export function ensureTlsBackpressure(socket: object | undefined): void {
+export function ensureTlsBackpressure(socket: object | undefined, logger: Logger): void {
   if (!("Deno" in globalThis)) return;
   const internals: SocketInternals = socket ?? {};
   const tls = internals._handle;
+  // A closed socket has the handle null.
+  if (internals.encrypted !== true || tls === null || (tls !== undefined && patched.has(tls))) return;
   const tcp = tls?._parent;
-  if (!tls || !tcp || patched.has(tls)) return;
+  const methods = [tls?.readStart, tls?.readStop, tls?.receive, tcp?.readStart, tcp?.readStop];
+  if (!tls || !tcp || methods.some((method) => typeof method !== "function")) {
+    return warnOfMissingPart(logger, "the handles of Deno's TLS sockets", UNGUARDED);
+  }
   patched.add(tls);
   const { readStart, readStop, receive } = tls;
   let undecryptedBytes = 0;
@@ -61,7 +71,9 @@ export function ensureTlsBackpressure(socket: object | undefined): void {
 }
 
 /** Calls `ensureTlsBackpressure()` for a new TCP connection of a TLS server, before the TLS handshake. */
-export function guardTlsConnection({ _handle: tcp }: SocketInternals): void {
-  if (!("Deno" in globalThis) || !tcp) return;
-  ensureTlsBackpressure(hiddenProperty(tcp, "ownerSymbol") as object | undefined);
+export function guardTlsConnection({ _handle: tcp }: SocketInternals, logger: Logger): void {
+  if (!("Deno" in globalThis) || tcp === null) return;
+  const owner: SocketInternals = (tcp && hiddenProperty(tcp, "ownerSymbol")) ?? {};
+  if (owner.encrypted === true) ensureTlsBackpressure(owner, logger);
+  else warnOfMissingPart(logger, "the owner of Deno's TCP handles", UNGUARDED);
 }

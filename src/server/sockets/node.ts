@@ -84,7 +84,7 @@ function runtimeParts(settings: ExchangeSettings): RuntimeParts {
     return {
       connectionsDefault: connectionsInMemory(settings),
       bursts: new RequestBursts(),
-      wrap: (webSocket, tcp) => new BunWsSocket(webSocket, tcp),
+      wrap: (webSocket, tcp) => new BunWsSocket(webSocket, tcp, settings.logger),
     };
   }
   return { connectionsDefault: Infinity, wrap: tcpSockets(settings.limits.unfinishedBytes) };
@@ -157,7 +157,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
   return {
     request(incoming, outgoing) {
       const { socket } = incoming;
-      ensureTlsBackpressure(socket);
+      ensureTlsBackpressure(socket, settings.logger);
       const count = (unanswered.get(socket) ?? 0) + 1;
       unanswered.set(socket, count);
       if (count > PIPELINED_MAX) return void socket.destroy();
@@ -172,7 +172,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
       const tcp = incoming.socket;
       // If the request announces a body, Node 26 passes a wrapper of the socket. A real handshake has no body.
       if (stream !== tcp) return void tcp.destroy();
-      ensureTlsBackpressure(tcp);
+      ensureTlsBackpressure(tcp, settings.logger);
       const path = pathOf(incoming.url ?? "");
       const refusal = settings.refuse?.(path, incoming.headers["sec-websocket-protocol"]);
       if (refusal !== undefined) return void tcp.end(refusalText(refusal)).destroySoon();
@@ -226,7 +226,7 @@ export async function listenOnNode(settings: ListenSettings): Promise<AdapterSer
   const handshakes = "Deno" in globalThis ? { handshakeTimeout } : {};
   const tlsServer = certificate &&
     createTlsServer({ ...options, ...handshakes, ...serverTls(certificate) }, handlers.request);
-  tlsServer?.on("connection", guardTlsConnection);
+  tlsServer?.on("connection", (tcp: object) => guardTlsConnection(tcp, settings.logger));
   const server = tlsServer ?? createServer(options, handlers.request);
   if (room.connections < Infinity) {
     server.maxConnections = room.connections;

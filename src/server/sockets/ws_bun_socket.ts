@@ -1,7 +1,10 @@
 import type { Buffer } from "node:buffer";
+import type { Socket as TcpSocket } from "node:net";
 import process from "node:process";
 import type { WebSocket } from "ws";
 import type { Bytes } from "../../lib/bytes.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { warnOfMissingPart } from "../../lib/private_parts.ts";
 import { BATCH_BYTES_MAX, Corks } from "./corks.ts";
 import { hiddenProperty } from "./hidden_property.ts";
 import type { ServerSocket } from "./server_socket.ts";
@@ -18,6 +21,12 @@ export class BunWsSocket extends WsSocket {
   /** The messages to send in one system call at the end of this turn of the event loop. */
   readonly #held: (string | Bytes)[] = [];
   #heldBytes = 0;
+
+  constructor(webSocket: WebSocket, tcp: TcpSocket, logger: Logger) {
+    super(webSocket, tcp);
+    if (this.#native !== undefined) return;
+    warnOfMissingPart(logger, "the native socket of Bun's ws package", "bursts of messages are slower");
+  }
 
   override get bufferedBytes(): number {
     // Bun reports an empty buffer for a closing socket, even if bytes are unsent.

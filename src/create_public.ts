@@ -1,13 +1,15 @@
-/** `createCluster()` as applications import it: it also accepts the options of earlier releases. */
-import type { ClusterOptions as CurrentOptions } from "../cluster/options.ts";
-import { createNode, type ServableCluster } from "../create.ts";
-import { currentClusterOptions, type DeprecatedClusterOptions } from "./options.ts";
+/** `createCluster()` as applications import it: with the options of earlier releases, and safe to hot-reload. */
+import type { ClusterOptions as CurrentOptions } from "./cluster/options.ts";
+import { createNode, type ServableCluster } from "./create.ts";
+import { currentClusterOptions, type DeprecatedClusterOptions, trustingIds } from "./deprecated/options.ts";
+import { replaceAfterReload } from "./server/hot_reload.ts";
 
 /** The options of `createCluster()`. All but `nodeId` have defaults. */
 export interface ClusterOptions extends Omit<CurrentOptions, "witness">, DeprecatedClusterOptions {
   /**
    * Gives a cluster of two nodes a third vote. The value is the nodeId of a third node, or the URL of a Redis.
-   * Set the same value on all nodes. Default none. The values `true` (this node is the witness) and `false` are
+   * Set the same value on all nodes. A node that is the witness takes no clients, has no replicated state and
+   * never becomes the leader. Default none. The values `true` (this node is the witness) and `false` are
    * deprecated.
    */
   readonly witness?: string | boolean | undefined;
@@ -21,14 +23,7 @@ export interface ClusterOptions extends Omit<CurrentOptions, "witness">, Depreca
  */
 export function createCluster(options: ClusterOptions): ServableCluster {
   const current = currentClusterOptions<CurrentOptions>(options);
-  return trustingIds(createNode(current, options.witness === true), options);
-}
-
-/** Lets the clients of a node with `allowInsecure` choose their ids. */
-export function trustingIds(
-  cluster: ServableCluster,
-  { allowInsecure }: DeprecatedClusterOptions,
-): ServableCluster {
-  if (allowInsecure) Object.assign(cluster.serving, { trustsIds: true });
+  const cluster = trustingIds(createNode(current, options.witness === true), options);
+  replaceAfterReload(cluster);
   return cluster;
 }
