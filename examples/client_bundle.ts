@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 
 /**
  * Bundles the SDK for browsers and returns the code. An application would serve the prebuilt
- * `node_modules/flotilla/dist/client.js`, but a clone of this repository does not have that file.
+ * `node_modules/flotilla/dist/client.js`, but in a clone of this repository, that file may be outdated.
  */
 export function clientBundle(): string {
   const [bun, script] = ["../node_modules/.bin/bun", "../scripts/client_bundle.mjs"].map((path) =>

@@ -1,47 +1,40 @@
 /**
- * Builds the npm package; `npm pack` runs this script first. Compiles the sources to JavaScript and
- * declarations in dist/, because Deno and Node do not run TypeScript in node_modules. package.json exports
- * one file in dist/ for each module that users import. dist/client.js is the client for browsers, bundled
- * into one minified file without imports. Node, Deno and Bun load the client's separate modules instead of
- * this bundle, so that stack traces are readable. Each of the other exported files checks the Node version
- * and then loads its module.
+ * Builds the npm package. npm runs this script (`prepare`) before it packs the package, when it installs the
+ * package from a git URL, and after it has installed the dependencies of a clone. So the script must work on
+ * Node 20, and must not fail for a type error: `npm run check` finds those.
+ *
+ * - dist/: JavaScript and declarations, because Deno and Node do not run TypeScript in node_modules. Each
+ *   exported file loads prelude.js and then its module.
+ * - dist/client.js: the client for browsers, in one minified file without imports. Node, Deno and Bun load the
+ *   client's separate modules instead, so that stack traces are readable.
+ * - dist/cjs/: the same modules as CommonJS, for tools that cannot `require` an ES module, such as Jest.
+ * - entry/*.js: see entry/README.md.
  */
-import { spawnSync } from "node:child_process";
-import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { execFileSync } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import process from "node:process";
-import { install, root, run, tool } from "./install.mjs";
+import { install, root, run } from "./install.mjs";
 import { withStaticImport } from "./static_import.mjs";
 
 const { engines } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
-// The range has the form "^22.21 || >=24.9".
-const [oldMajor, oldMinor, newMajor, newMinor] = engines.node.match(/\d+/g);
+const dist = join(root, "dist");
+const tsc = join(root, "node_modules/typescript/bin/tsc");
 
-/** Maps each entry point in package.json to the module that the entry point loads. */
+/** Maps the name of each entry point, except the client's, to its module. */
 const EXPORTED = {
-  "index.js": "./mod.js",
-  "parts.js": "./src/parts.js",
-  "transports.js": "./transports/mod.js",
-  "socket_io.js": "./src/socket_io/mod.js",
-  "testing.js": "./src/testing.js",
+  index: "mod",
+  parts: "src/parts",
+  transports: "transports/mod",
+  socket_io: "src/socket_io/mod",
+  testing: "src/testing",
 };
-
-const requireNode =
-  `// Deno and Bun also report a Node version, so skip them. createCluster() checks their own versions.
-const own = globalThis.process?.versions;
-if (own?.node !== undefined && own.bun === undefined && !("Deno" in globalThis)) {
-  const [major, minor] = own.node.split(".").map(Number);
-  const isSupported = major > ${newMajor} || (major === ${newMajor} && minor >= ${newMinor}) ||
-    (major === ${oldMajor} && minor >= ${oldMinor});
-  if (!isSupported) {
-    throw new Error(\`flotilla needs Node ${engines.node}, and this is Node \${own.node}.\`);
-  }
-}
-`;
+const CLIENT = "src/client/mod";
 
 const options = {
   compilerOptions: {
     noEmit: false,
+    noCheck: true,
     rewriteRelativeImportExtensions: true,
     allowImportingTsExtensions: false,
     // Old Node versions must be able to parse the package, or users would get a syntax error instead of the
@@ -49,43 +42,80 @@ const options = {
     target: "es2022",
     rootDir: ".",
     outDir: "dist",
-    noUnusedLocals: false,
-    noUnusedParameters: false,
   },
   extends: "./tsconfig.json",
-  include: [
-    "mod.ts",
-    "src/client/mod.ts",
-    "src/parts.ts",
-    "src/socket_io/mod.ts",
-    "src/testing.ts",
-    "transports/mod.ts",
-  ],
+  include: [...Object.values(EXPORTED), CLIENT].map((module) => `${module}.ts`),
 };
 
-await run(() => {
-  install();
-  rmSync(join(root, "dist"), { recursive: true, force: true });
+/** Runs a script with the runtime that runs this one. Throws if the script fails. */
+function runScript(...args) {
+  execFileSync(process.execPath, args, { cwd: root, stdio: "inherit" });
+}
+
+function compile() {
   const config = join(root, "tsconfig.build.json");
   writeFileSync(config, JSON.stringify(options));
-  const built = spawnSync(tool("tsc"), ["-p", config], { cwd: root, stdio: "inherit" });
-  rmSync(config);
-  if (built.status !== 0) throw new Error("tsc found errors, so the package was not built");
-  cpSync(join(root, "src/lib/vendor"), join(root, "dist/src/lib/vendor"), { recursive: true });
+  try {
+    runScript(tsc, "-p", config);
+  } finally {
+    rmSync(config);
+  }
+  cpSync(join(root, "src/lib/vendor"), join(dist, "src/lib/vendor"), { recursive: true });
   for (const name of ["hono.js", "socket_io_adapter.js"]) {
-    const file = join(root, "dist/src/lib", name);
+    const file = join(dist, "src/lib", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));
   }
-  const client = join(root, "dist", "client.js");
-  const bundled = spawnSync(tool("bun"), [join(root, "scripts/client_bundle.mjs"), client], {
-    stdio: "inherit",
+}
+
+function writeEntryPoints() {
+  const prelude = readFileSync(join(root, "scripts/prelude.js"), "utf8");
+  writeFileSync(join(dist, "prelude.js"), prelude.replace('"NODE_VERSIONS"', JSON.stringify(engines.node)));
+  for (const [name, module] of Object.entries(EXPORTED)) {
+    writeFileSync(join(dist, `${name}.js`), `import "./prelude.js";\nexport * from "./${module}.js";\n`);
+    writeFileSync(join(root, "entry", `${name}.js`), `export * from "../dist/${name}.js";\n`);
+  }
+  writeFileSync(join(root, "entry/client.js"), `export * from "../dist/${CLIENT}.js";\n`);
+}
+
+async function copyAsCommonJs() {
+  const { build, transform } = await import("esbuild");
+  const settings = {
+    format: "cjs",
+    platform: "node",
+    // Jest refuses `import()` at its default settings.
+    supported: { "dynamic-import": false },
+    define: { "import.meta.url": "__filename" },
+  };
+  const names = readdirSync(dist, { recursive: true }).filter((name) => /\.m?[jt]s$/.test(name));
+  await Promise.all(names.map(async (name) => {
+    const source = readFileSync(join(dist, name), "utf8").replace(/(vendor\/\w+)\.mjs"/g, '$1.cjs"');
+    const file = join(dist, "cjs", name.replace(/\.m([jt]s)$/, ".c$1"));
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, name.endsWith("ts") ? source : (await transform(source, settings)).code);
+  }));
+  // Hono 5 is only an ES module. So the two files that load Hono get a copy of the packages.
+  await build({
+    ...settings,
+    entryPoints: ["hono.js", "node_server.js"].map((name) => join(dist, "src/lib", name)),
+    outdir: join(dist, "cjs/src/lib"),
+    bundle: true,
+    external: ["ws", "./npm_package.js"],
   });
-  if (bundled.status !== 0) {
-    throw new Error("bundling src/client/mod.ts failed, so the package was not built");
-  }
-  writeFileSync(join(root, "dist", "require-node.js"), requireNode);
-  for (const [file, module] of Object.entries(EXPORTED)) {
-    writeFileSync(join(root, "dist", file), `import "./require-node.js";\nexport * from "${module}";\n`);
-  }
-  return process.exitCode ?? 0;
+  const licences = ["hono", "@hono/node-server"].map((name) =>
+    `${name}\n\n${readFileSync(join(root, "node_modules", name, "LICENSE"), "utf8")}`
+  );
+  writeFileSync(join(dist, "cjs/BUNDLED_LICENSES.txt"), licences.join("\n"));
+  writeFileSync(join(dist, "cjs/package.json"), '{ "type": "commonjs" }\n');
+}
+
+await run(async () => {
+  // During an installation, the package manager decides what to install. It may have left out the compiler.
+  if ([undefined, "pack", "publish"].includes(process.env.npm_command)) install();
+  else if (!existsSync(tsc)) return 0;
+  rmSync(dist, { recursive: true, force: true });
+  compile();
+  writeEntryPoints();
+  await copyAsCommonJs();
+  runScript(join(root, "scripts/client_bundle.mjs"), join(dist, "client.js"));
+  return 0;
 });

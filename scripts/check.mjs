@@ -10,7 +10,7 @@ import { install, root, run, tool } from "./install.mjs";
 import { TEST_TIMEOUT_MS } from "./runner.mjs";
 
 /** The files and folders to format and lint. Missing ones are skipped. */
-const PLACES = ["mod.ts", "src", "transports", "test", "examples", "bench", "scripts", "docs"];
+const PLACES = ["mod.ts", "src", "transports", "test", "examples", "bench", "scripts", "docs", "entry"];
 /** The files to format but not to lint. */
 const DOCUMENTS = [
   "README.md",

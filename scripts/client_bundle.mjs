@@ -1,16 +1,20 @@
 /**
- * Bundles the SDK client into one module for browsers. Runs on Bun and uses its bundler. Writes the module to
- * the path given as the argument, or to standard output if there is no argument.
+ * Bundles the SDK client into one module for browsers. Writes the module to the path given as the argument, or
+ * to standard output if there is no argument.
  */
-import { dirname, join } from "node:path";
+import { writeFileSync } from "node:fs";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { build } from "esbuild";
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
-
-const built = await globalThis.Bun.build({
-  entrypoints: [join(root, "src/client/mod.ts")],
-  target: "browser",
+const { outputFiles: [{ text }] } = await build({
+  entryPoints: [fileURLToPath(new URL("../src/client/mod.ts", import.meta.url))],
+  bundle: true,
+  format: "esm",
+  // The oldest browsers that docs/installing.md names.
+  target: ["safari15.4", "chrome94", "firefox93"],
   minify: true,
+  write: false,
 });
-await globalThis.Bun.write(process.argv[2] ?? globalThis.Bun.stdout, built.outputs[0]);
+if (process.argv[2] === undefined) process.stdout.write(text);
+else writeFileSync(process.argv[2], text);

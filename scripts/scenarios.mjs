@@ -25,6 +25,11 @@ export const scenarios = {
       "test/house/without_npm.mixed.test.ts",
     ],
   },
+  installing: {
+    claim:
+      "The package works when it is installed from a git URL, and with Jest and TypeScript 5 in CommonJS.",
+    files: ["test/house/installing.verify.ts"],
+  },
   links: {
     claim:
       "Sessions deliver exactly once and in order over a faulty network; control messages never wait for data.",

@@ -83,7 +83,7 @@ let loading: Promise<WsModule | undefined> | undefined;
 async function loadWs(): Promise<WsModule | undefined> {
   if (bun !== undefined || !isServerRuntime()) return undefined;
   if (!isPermitted({ name: "env", variable: VARIABLE_READ })) return undefined;
-  return await import("ws").catch(orFromNpm<WsModule>("ws@8.23.0")).catch(() => undefined);
+  return await import("ws").catch(orFromNpm<WsModule>("ws@^8.23.2")).catch(() => undefined);
 }
 
 /**

@@ -11,7 +11,7 @@ import { FlotillaError, reasonOf } from "./errors.ts";
  *
  * @example
  * ```ts
- * await import("ws").catch(orFromNpm<WsModule>("ws@8.23.0"));
+ * await import("ws").catch(orFromNpm<WsModule>("ws@^8.23.2"));
  * ```
  * @param specifier The package with its version, and the path inside the package if there is one.
  * @returns A handler for `catch`. When the package is missing, it rejects with `unsupported` and names the

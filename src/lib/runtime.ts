@@ -36,7 +36,7 @@ export function isPermitted(permission: Permission): boolean {
 
 /**
  * If Bun or Deno is too old, returns its version and the minimum version. The npm package checks Node's version
- * when it is imported: see `scripts/build.mjs`.
+ * when it is imported: see `scripts/prelude.js`.
  */
 export function outdatedRuntime(
   { Deno: deno, Bun: bun }: RuntimeGlobals = globalThis as RuntimeGlobals,

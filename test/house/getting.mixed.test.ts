@@ -9,6 +9,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
+import { build } from "esbuild";
 import { io as connectSocketIo, type Socket } from "socket.io-client";
 import type { ServableCluster } from "../../mod.ts";
 import { type BrowserPage, openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
@@ -200,6 +201,34 @@ export default { fetch: () => new Response(typeof createCluster) };
       timeoutMs: TEST_TIMEOUT_MS,
     });
     expect(ran.output.trim()).toBe("true function");
+  }, TEST_TIMEOUT_MS);
+
+  test.each(RUNTIMES)("require and import give the same classes on %s", async (runtime) => {
+    const program = `const { FlotillaError } = require("flotilla");
+import("flotilla/client").then((client) => console.log(client.FlotillaError === FlotillaError));
+`;
+    const ran = await runChild(...commandFor(runtime, project.write("both.cjs", program)), {
+      cwd: project.path,
+    });
+    expect(ran.output.trim()).toBe("true");
+  }, TEST_TIMEOUT_MS);
+
+  test("the npm package works where require cannot load ES modules", async () => {
+    const [, ...lines] = programImporting("flotilla").split("\n");
+    const program = `const { createCluster, serve } = require("flotilla");\n(async () => {${
+      lines.join("\n")
+    }})();`;
+    const args = ["--no-experimental-require-module", project.write("plain.cjs", program)];
+    const ran = await runChild(programOf("node"), args, { cwd: project.path });
+    expect(ran.output.trim()).toBe("routed true hello");
+  }, TEST_TIMEOUT_MS);
+
+  test("a server that esbuild has bundled into one ES module runs without node_modules", async () => {
+    await using deployed = emptyFolder();
+    const outfile = join(deployed.path, "server.mjs");
+    await build({ entryPoints: [script], outfile, bundle: true, platform: "node", format: "esm" });
+    const ran = await runChild(...commandFor("node", outfile), { cwd: deployed.path });
+    expect(ran.output.trim()).toBe("routed true hello");
   }, TEST_TIMEOUT_MS);
 
   test("the npm package includes type declarations", async () => {

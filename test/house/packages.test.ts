@@ -9,7 +9,7 @@ import { exists, filesUnder, textOf } from "../support/source.ts";
 
 interface Manifest {
   readonly version: string;
-  readonly exports: Readonly<Record<string, { readonly types: string }>>;
+  readonly exports: Readonly<Record<string, { readonly types: { readonly default: string } }>>;
   readonly browser: Readonly<Record<string, false>>;
   readonly dependencies: Readonly<Record<string, string>>;
   readonly peerDependencies: Readonly<Record<string, string>>;
@@ -30,8 +30,17 @@ const { imports } = deno;
 const versions = new Map(Object.entries({ ...manifest.devDependencies, ...manifest.dependencies }));
 
 describe("packages", () => {
-  test("package.json names an exact version for every package that this repository installs", () => {
-    expect([...versions].filter(([, version]) => !/^\d+\.\d+\.\d+$/.test(version))).toEqual([]);
+  test("package.json names an exact version for every development package", () => {
+    expect(Object.values(manifest.devDependencies).filter((version) => !/^\d+\.\d+\.\d+$/.test(version)))
+      .toEqual([]);
+  });
+
+  test("package.json lets users get newer releases of the dependencies", () => {
+    expect(Object.values(manifest.dependencies).filter((range) => !range.startsWith("^"))).toEqual([]);
+  });
+
+  test("package-lock.json names no registry", () => {
+    expect(textOf("package-lock.json")).not.toContain('"resolved"');
   });
 
   test("deno.json has an import for every dependency of package.json", () => {
@@ -101,7 +110,7 @@ test("the `browser` field of package.json names only existing modules", () => {
 test("package.json and deno.json have the same version and export the same modules", () => {
   const sources = Object.entries(manifest.exports).map(([name, { types }]) => [
     name,
-    types.replace("./dist/", "./").replace(/\.d\.ts$/, ".ts"),
+    types.default.replace("./dist/", "./").replace(/\.d\.ts$/, ".ts"),
   ]);
   expect(Object.fromEntries(sources)).toEqual(deno.exports);
   expect(manifest.version).toBe(deno.version);

@@ -1,0 +1,1 @@
+export * from "../src/socket_io/mod.ts";
