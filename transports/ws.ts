@@ -393,8 +393,13 @@ export class WsTransport implements ClusterTransport, SocketAcceptor, NodeLister
     const key = `${nodeId} ${url}`;
     if (this.#warnedOf.has(key) || this.#warnedOf.size === ADDRESS_WARNINGS_MAX) return;
     this.#warnedOf.add(key);
+    // On another machine, the same loopback address is a different one.
+    const isShared = url === ownUrl && (path.sameHost || !isLoopbackUrl(url));
     this.#context.logger.warn(
-      "a node announces an address that other nodes cannot use: set its nodeAddress or nodeUrl",
+      isShared
+        ? "two nodes share one address, so they meet only by chance: give each its own nodeAddress or nodePort; " +
+          "workers that share a port can also use a broker"
+        : "a node announces an address that other nodes cannot use: set its nodeAddress or nodeUrl",
       { nodeId, url, from: path.address },
     );
   }

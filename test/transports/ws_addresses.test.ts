@@ -278,8 +278,10 @@ describe("WsTransport", () => {
     cluster.network.cutAll();
     await cluster.clock.runUntil(() => b.joined("a") && c.joined("a"), 5_000);
     const warning = "a node announces an address that other nodes cannot use: set its nodeAddress or nodeUrl";
-    const ofA = cluster.warnings.filter((line) => line.startsWith(`a: ${warning}`)).sort();
-    expect(ofA).toEqual([`a: ${warning} (ws://127.0.0.1:8080)`, `a: ${warning} (${origin("a")})`]);
+    expect(cluster.warnings.filter((line) => /^a: .*nodeAddress/.test(line)).sort()).toEqual([
+      `a: ${warning} (ws://127.0.0.1:8080)`,
+      expect.stringMatching(/^a: two nodes share one address.*nodePort.*broker \(ws:\/\/a:1\)$/),
+    ]);
   });
 
   test("a WsTransport backs off to about one dial a minute if the node at a learnt address stays down", async () => {
