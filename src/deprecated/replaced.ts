@@ -5,6 +5,7 @@ import type { ClusterOptions as CurrentOptions } from "../cluster/options.ts";
 import type { ClusterOptions } from "../create_public.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import * as parts from "../parts.ts";
+import { UNNAMED_WITNESS } from "../raft/options.ts";
 import type { HttpContext } from "../server/upgrade.ts";
 import type { MemoryHub } from "../testing.ts";
 import {
@@ -111,6 +112,7 @@ export function witnessNode(
   _transport: Transport,
   options: parts.ResolvedOptions,
 ): parts.WitnessNode {
+  links.greeting.capabilities.add(UNNAMED_WITNESS);
   return parts.witnessNode(links, options);
 }
 

@@ -144,7 +144,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "deprecated",
-    may: ["lib", "old options", "cluster", "create", "parts", "transports", "testing"],
+    may: ["lib", "old options", "raft contract", "cluster", "create", "parts", "transports", "testing"],
     types: ["cluster contract", "server"],
     because: "gives the names of earlier releases to today's parts",
   },
