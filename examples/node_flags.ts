@@ -3,6 +3,7 @@
  * variables and the text of `--help`.
  */
 import type { TransportName } from "../mod.ts";
+import { shown } from "../src/lib/errors.ts";
 
 /** The settings of a node. Those that were not given are undefined. */
 export interface NodeSettings {
@@ -20,7 +21,7 @@ export interface NodeSettings {
   readonly dataDir?: string;
   readonly nodeUrl?: string;
   readonly publicUrl?: string;
-  readonly trustProxy?: readonly string[];
+  readonly trustProxy?: readonly string[] | number;
   readonly apiToken?: string;
   readonly bootstrapExpect?: number;
   readonly witness?: string;
@@ -60,7 +61,9 @@ const text: Kind<string> = {
   must: "text that is not empty",
   read: (value) => value || undefined,
 };
-const url: Kind<string> = { ...text, placeholder: "URL" };
+/** Text in which whitespace has no meaning. An `.env` file from Windows ends each value with a carriage return. */
+const word: Kind<string> = { ...text, read: (value) => text.read(value.trim()) };
+const url: Kind<string> = { ...word, placeholder: "URL" };
 const port: Kind<number> = { placeholder: "PORT", must: "a port from 0 to 65535", read: whole(0, 65_535) };
 const count: Kind<number> = {
   placeholder: "N",
@@ -77,24 +80,32 @@ const list: Kind<readonly string[]> = {
   must: "entries separated by commas",
   read: (value) => value.split(",").map((entry) => entry.trim()).filter((entry) => entry !== ""),
 };
+const proxies: Kind<readonly string[] | number> = {
+  ...list,
+  read: (value) => count.read(value) ?? list.read(value),
+};
 const TRANSPORTS: readonly TransportName[] = ["ws", "redis", "rabbitmq", "hybrid"];
 const transport: Kind<TransportName> = {
   placeholder: "NAME",
   must: "ws, redis, rabbitmq or hybrid",
-  read: (value) => TRANSPORTS.find((name) => name === value),
+  read: (value) => TRANSPORTS.find((name) => name === value.trim().toLowerCase()),
 };
 /** A boolean flag. Its value is optional on the command line: `--flag` means `--flag=true`. */
 const onOff: Kind<boolean> = {
   placeholder: "",
   must: "true or false",
   read: (value) =>
-    value === "true" || value === "1" ? true : value === "false" || value === "0" ? false : undefined,
+    /^(true|yes|on|1)$/i.test(value.trim())
+      ? true
+      : /^(false|no|off|0)$/i.test(value.trim())
+      ? false
+      : undefined,
 };
 
 const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Name> }[keyof NodeSettings][] =
   [
     { name: "id", kind: text, help: "id of this node; keep it across restarts (default: random)" },
-    { name: "host", kind: text, help: "address to listen on (default: 127.0.0.1)" },
+    { name: "host", kind: word, help: "address to listen on (default: 127.0.0.1)" },
     {
       name: "port",
       kind: port,
@@ -114,7 +125,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     },
     {
       name: "channel",
-      kind: text,
+      kind: word,
       help: "URL path at which nodes connect to each other (default: /cluster)",
     },
     {
@@ -146,12 +157,12 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     },
     {
       name: "trustProxy",
-      kind: list,
-      help: "addresses of the reverse proxies whose header X-Forwarded-For is trusted",
+      kind: proxies,
+      help: "addresses or number of the proxies whose X-Forwarded-For is trusted",
     },
     {
       name: "apiToken",
-      kind: text,
+      kind: word,
       help: "bearer token for /api (default: random, printed at the start)",
     },
     {
@@ -192,7 +203,7 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
     {
       name: "allowInsecure",
       kind: onOff,
-      help: "deprecated, use --dev or --secret: lets everybody join as a node or as any client",
+      help: "deprecated: lets everybody join as a node or as any client",
     },
   ];
 
@@ -202,12 +213,19 @@ const FLAGS: readonly { readonly [Name in keyof Required<NodeSettings>]: Flag<Na
  */
 export function parseFlags(args: readonly string[], env: (name: string) => string | undefined): ParsedFlags {
   const said = new Map<string, unknown>();
+  let previous = "";
   for (let index = 0; index < args.length; index++) {
     const arg = args[index] ?? "";
     if (arg === "--help" || arg === "-h") return { kind: "help", text: helpText() };
     const [, written = "", inline] = /^(--[^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
     const flag = FLAGS.find(({ name }) => flagOf(name) === written);
-    if (flag === undefined) return wrong(`there is no flag ${JSON.stringify(written || arg)} (see --help)`);
+    if (written === "" && previous !== "") {
+      // Does not show the argument, which may be the rest of a secret.
+      const remedy = `write ${previous}=VALUE, and quote a value that has spaces`;
+      return wrong(`the argument after ${previous} is no flag and belongs to none: ${remedy}`);
+    }
+    if (flag === undefined) return wrong(`there is no flag ${shown(written || arg)} (see --help)`);
+    previous = written;
     let value = inline;
     if (value === undefined && flag.kind === onOff) value = "true";
     else if (value === undefined) {
@@ -218,18 +236,21 @@ export function parseFlags(args: readonly string[], env: (name: string) => strin
     }
     const read = flag.kind.read(value);
     if (read === undefined) {
-      return wrong(`${written} must be ${flag.kind.must}, not ${JSON.stringify(value)}`);
+      return wrong(`${written} must be ${flag.kind.must}, not ${shown(value)}`);
     }
-    said.set(flag.name, read);
+    const earlier = said.get(flag.name);
+    // A second list adds to the first, except that a second secret replaces the first.
+    const adds = Array.isArray(earlier) && Array.isArray(read) && flag.name !== "secret";
+    said.set(flag.name, adds ? [...earlier, ...read] : read);
   }
   for (const flag of FLAGS) {
     if (said.has(flag.name)) continue;
     for (const variable of [variableOf(flag.name), flag.alsoEnv ?? ""]) {
       const value = variable === "" ? "" : env(variable) ?? "";
-      if (value === "") continue;
+      if (value.trim() === "") continue;
       const read = flag.kind.read(value);
       if (read === undefined) {
-        return wrong(`${variable} must be ${flag.kind.must}, not ${JSON.stringify(value)}`);
+        return wrong(`${variable} must be ${flag.kind.must}, not ${shown(value)}`);
       }
       said.set(flag.name, read);
       break;
@@ -266,7 +287,7 @@ function helpText(): string {
 
 function whole(min: number, max: number): (text: string) => number | undefined {
   return (value) => {
-    const number = /^\d{1,9}$/.test(value) ? Number(value) : NaN;
+    const number = /^\d{1,9}$/.test(value.trim()) ? Number(value) : NaN;
     return number >= min && number <= max ? number : undefined;
   };
 }

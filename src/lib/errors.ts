@@ -116,15 +116,34 @@ export function describeThrown(thrown: unknown): { readonly reason: string; read
 
 /**
  * Returns `value` as text for an error message: strings are quoted, control characters are escaped, and the
- * text has at most 80 characters.
+ * text has at most 80 characters. Leaves out what may be a credential: the password and the query of a URL, the
+ * values in an object, and the source of a function.
  */
 export function shown(value: unknown): string {
-  // Ignores the object's own `toString`: in an object from another process, it may not be a function.
-  const plain = typeof value === "object" && value !== null ? Object.prototype.toString.call(value) : value;
-  // Cuts a string before encoding it. On V8, a slice of the encoded text would keep the whole text in memory.
-  const text = typeof value === "string" ? JSON.stringify(value.slice(0, 80)) : String(plain);
+  const text = Array.isArray(value)
+    ? `[${value.slice(0, 40).map((entry) => Array.isArray(entry) ? "[...]" : shown(entry)).join(", ")}]`
+    : shownSingle(value);
   // The cut may split a surrogate pair. Drops the remaining half, because strict JSON parsers reject it.
   return text.length <= 80 ? text : `${text.slice(0, 77).replace(/[\ud800-\udbff]$/, "")}...`;
+}
+
+function shownSingle(value: unknown): string {
+  // Cuts a string before encoding it. On V8, a slice of the encoded text would keep the whole text in memory.
+  if (typeof value === "string") {
+    return JSON.stringify(withoutCredentials(value.slice(0, 1_024)).slice(0, 80));
+  }
+  if (typeof value === "function") return "a function";
+  if (typeof value !== "object" || value === null) return String(value);
+  // Ignores the object's own `toString`: in an object from another process, it may not be a function.
+  const type = Object.prototype.toString.call(value).slice(8, -1);
+  if (type !== "Object") return `an instance of ${type}`;
+  const keys = Object.keys(value).slice(0, 40).map((key) => `${shownSingle(key)}: ...`);
+  return `{${keys.join(", ")}}`;
+}
+
+/** Hides the user, the password and the query of a URL. The password may contain characters that should have been encoded. */
+function withoutCredentials(text: string): string {
+  return text.replace(/:\/\/(?:[^:/[]*:(?!\d+\/).*|[^/]*)@/, "://***@").replace(/(:\/\/[^?]*\?).+/, "$1***");
 }
 
 export function hasCode(thrown: unknown, code: ErrorCode): boolean {

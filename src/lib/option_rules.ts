@@ -35,9 +35,15 @@ export function checkOptions<Options>(
       throw new FlotillaError("invalid-option", `there is no option ${shown(name)}${hint}`);
     }
     if (value === undefined || rule[0](value)) continue;
-    const found = secretOptions.includes(name) ? "the given value (hidden)" : shown(value);
+    const found = secretOptions.includes(name) ? "the given value (hidden)" : shownFault(value, rule[0]);
     throw new FlotillaError("invalid-option", `${name} must be ${rule[1]}, not ${found}`);
   }
+}
+
+/** Shows a value that `check` has refused. For a list, shows the entry that is to blame, if there is one. */
+function shownFault(value: unknown, check: Check): string {
+  const index = Array.isArray(value) && check([]) ? value.findIndex((entry) => !check([entry])) : -1;
+  return index < 0 ? shown(value) : `a list with the entry ${shown((value as unknown[])[index])}`;
 }
 
 /**
@@ -65,6 +71,21 @@ export function whole(low: number, high: number): Check {
 
 export function oneOf(...values: readonly unknown[]): Check {
   return (value) => values.includes(value);
+}
+
+/**
+ * Accepts a list of strings whose `entriesOf()` all pass `check`. Such a list often comes from splitting an
+ * environment variable at its commas.
+ */
+export function listOf(check: (entry: string) => boolean): Check {
+  return (value) =>
+    Array.isArray(value) && value.every((entry) => typeof entry === "string") &&
+    entriesOf(value).every(check);
+}
+
+/** Returns the entries of `list` without the whitespace around them, and leaves out the empty ones. */
+export function entriesOf(list: readonly string[]): string[] {
+  return list.map((entry) => entry.trim()).filter((entry) => entry !== "");
 }
 
 /** Accepts objects that have all of `methods`. */

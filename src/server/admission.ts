@@ -42,12 +42,11 @@ export const NO_MEMORY = "too much data waits for other clients (clientBytesMax)
 export interface OwnPages {
   /** The public URLs of all running nodes. */
   readonly urls: readonly string[];
-  /** Whether pages served from loopback hosts such as `localhost` may connect. */
+  /** Whether all pages served from loopback hosts such as `localhost` may connect. If false, none may. */
   readonly loopbackAllowed: boolean;
   /**
-   * Whether a page may connect whenever its origin matches the `Host` header. If false, such a match counts
-   * only for loopback names, because attackers can make their own domain resolve to 127.0.0.1 (DNS
-   * rebinding).
+   * Whether a page may connect whenever its origin matches the `Host` header. Attackers can make their own domain
+   * resolve to 127.0.0.1 (DNS rebinding), so this must be false for a server that relies on being local.
    */
   readonly anyHostAllowed: boolean;
 }
@@ -63,19 +62,24 @@ export function originAllowed(headers: Headers, origins: "*" | readonly string[]
   if (page === null) return false;
   const isPageOf = (url: string): boolean => isSameOrigin(URL.parse(url), page);
   if (origins.some(isPageOf)) return true;
-  const isLoopbackPage = isLoopback(page.hostname);
-  if (isLoopbackPage && !own.loopbackAllowed) return false;
+  if (isLoopback(page.hostname)) return own.loopbackAllowed && /^https?:$/.test(page.protocol);
   if (own.urls.some(isPageOf)) return true;
-  if (isLoopbackPage && own.urls.some((url) => isLoopbackAlias(URL.parse(url), page))) return true;
   // Parses the `Host` header with the page's scheme. This removes the scheme's default port, which `Origin`
   // never has.
-  return (isLoopbackPage || own.anyHostAllowed) &&
-    isPageOf(`${page.protocol}//${headers.get("host") ?? ""}`);
+  return own.anyHostAllowed && page.host !== "" && isPageOf(`${page.protocol}//${headers.get("host") ?? ""}`);
 }
 
-/** Whether `text` has a scheme and a host, so that `originAllowed` can match it. */
+/** Whether `originAllowed` can match `text`: it has a scheme and a host, or is the origin of local files. */
 export function isOrigin(text: string): boolean {
-  return (URL.parse(text)?.host ?? "") !== "";
+  const url = URL.parse(text);
+  return url !== null && (url.host !== "" || url.protocol === "file:");
+}
+
+/** Says how to admit a page that `originAllowed` has refused. */
+export function remedyForOrigin(origin: string): string {
+  return !hasLongHost(origin) && isOrigin(origin)
+    ? "list its origin in the option origins"
+    : 'serve it from a web server, because only origins: "*" admits pages without an origin of their own';
 }
 
 /** Whether a `Host` header contains a loopback name or address. */
@@ -89,12 +93,7 @@ export function isLoopbackHost(host: string | null): boolean {
  * scheme such as `capacitor:`.
  */
 function isSameOrigin(allowed: URL | null, page: URL): boolean {
-  return allowed?.protocol === page.protocol && allowed.host === page.host && page.host !== "";
-}
-
-/** Whether `allowed` is a loopback URL with the same scheme and port as `page`. Does not check the host of `page`. */
-function isLoopbackAlias(allowed: URL | null, page: URL): boolean {
-  return allowed?.protocol === page.protocol && allowed.port === page.port && isLoopback(allowed.hostname);
+  return allowed?.protocol === page.protocol && allowed.host === page.host && isOrigin(page.href);
 }
 
 // --- Identities ---

@@ -1,5 +1,6 @@
 /** Determines a client's address, even behind reverse proxies. */
 import { ipNumber, type IpRange, ipRange } from "../lib/ip_address.ts";
+import { entriesOf } from "../lib/option_rules.ts";
 
 /**
  * The address from which a client has connected. If there is a reverse proxy, this is the address of the
@@ -31,10 +32,14 @@ const NEARBY = [
 export class Proxies {
   readonly #trusted: readonly IpRange[];
   readonly #possible: readonly IpRange[];
+  /** How many senders are trusted whatever their address, counted from the server. */
+  readonly #hops: number;
 
-  constructor(trustProxy: readonly string[] | undefined) {
-    this.#trusted = (trustProxy ?? []).flatMap((range) => ipRange(range) ?? []);
-    this.#possible = trustProxy === undefined ? NEARBY : this.#trusted;
+  constructor(trustProxy: readonly string[] | number | undefined) {
+    const isList = typeof trustProxy === "object";
+    this.#hops = isList ? 0 : trustProxy ?? 0;
+    this.#trusted = isList ? entriesOf(trustProxy).flatMap((range) => ipRange(range) ?? []) : [];
+    this.#possible = isList ? this.#trusted : NEARBY;
   }
 
   /**
@@ -43,15 +48,19 @@ export class Proxies {
    * proxy. The client may have forged all addresses before that one.
    */
   clientOf(sender: RemoteAddress, headers: Pick<Headers, "get">): RemoteAddress {
-    if (!isIn(this.#trusted, sender.address)) return sender;
+    if (!this.#isProxy(sender, 0)) return sender;
     const senders = forwardedFor(headers);
     let client: RemoteAddress = { ...sender, loopback: false };
-    while (isIn(this.#trusted, client.address)) {
+    for (let hop = 0; this.#isProxy(client, hop); hop++) {
       const before = parseSender(senders.pop() ?? "");
       if (before === undefined) break;
       client = before;
     }
     return client;
+  }
+
+  #isProxy({ address }: RemoteAddress, hop: number): boolean {
+    return hop < this.#hops || isIn(this.#trusted, address);
   }
 
   /** Whether many clients may share this address, because it may be the address of a proxy. */

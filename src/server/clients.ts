@@ -24,7 +24,14 @@ import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import { hostAndPort } from "./address.ts";
-import { type Admission, identify, type IdentityCopy, NO_MEMORY, originAllowed } from "./admission.ts";
+import {
+  type Admission,
+  identify,
+  type IdentityCopy,
+  NO_MEMORY,
+  originAllowed,
+  remedyForOrigin,
+} from "./admission.ts";
 import { asChannelError, ClientChannels, UNPACED_CHANNELS } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
@@ -79,12 +86,9 @@ export function clientRoute(
     };
     if (!originAllowed(headers, options.origins ?? [], own)) {
       cluster.serving.countRejection("origin");
-      const page = `a page from ${shown(headers.get("origin"))}`;
-      return errorResponse(
-        403,
-        "unauthorized",
-        `${page} may not connect: list its origin in the option origins`,
-      );
+      const origin = headers.get("origin") ?? "", remedy = remedyForOrigin(origin);
+      serving.logger.warn(`refused a web page: to admit it, ${remedy}`, { origin: shown(origin) });
+      return errorResponse(403, "unauthorized", `a page from ${shown(origin)} may not connect: ${remedy}`);
     }
     // Skips `authenticate` if the request is not a handshake or this server cannot accept WebSockets.
     // `upgrade()` reports the error.

@@ -110,8 +110,11 @@ export interface ListenOptions extends DeprecatedListenOptions {
    * `["10.0.0.0/8"]`. The server then takes the client's address from the header `X-Forwarded-For`, or if
    * there is none, from `Forwarded`. Each proxy must add to that header or replace it; a proxy that uses
    * `Forwarded` must remove `X-Forwarded-For`. Default: these headers are ignored.
+   *
+   * If you do not know the addresses, give the number of entries that your proxies add to the header, for example 2
+   * for a load balancer of Google Cloud. Clients must then be unable to reach the server past the proxies.
    */
-  readonly trustProxy?: readonly string[] | undefined;
+  readonly trustProxy?: readonly string[] | number | undefined;
   /**
    * How long a client may be silent before its socket is closed, in milliseconds. A silent client is pinged
    * before that, and every WebSocket client answers pings by itself. This timeout also applies to partially

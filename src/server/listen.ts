@@ -11,6 +11,7 @@ import {
   callable,
   checkOptions,
   CLOCK_RULE,
+  listOf,
   LOGGER_RULE,
   type OptionRules,
   text,
@@ -33,6 +34,8 @@ import type {
 import { resolveLimits } from "./limits.ts";
 
 export const HOSTNAME_DEFAULT = "127.0.0.1";
+/** The highest number that the option `trustProxy` accepts. */
+const PROXIES_MAX = 16;
 
 /**
  * Serves `fetch` over HTTP on one port. The handler can upgrade a request to a WebSocket with `env.flotilla`.
@@ -79,14 +82,14 @@ export const CLIENT_RULES: OptionRules<ClientOptions> = {
   heartbeatTimeoutMs: [whole(500, TIMER_MS_MAX), `a whole number from 500 to ${TIMER_MS_MAX}`],
   limits: [(value) => typeof value === "object" && value !== null, "an object with limits"],
   trustProxy: [
-    (value) => Array.isArray(value) && value.every((each) => text(each) && ipRange(each) !== undefined),
-    'a list of IP addresses or ranges like "10.0.0.0/8"',
+    (value) => whole(1, PROXIES_MAX)(value) || listOf((entry) => ipRange(entry) !== undefined)(value),
+    'the number of proxies, or a list of IP addresses or ranges like "10.0.0.0/8"',
   ],
 };
 
 export const SERVER_RULES: OptionRules<ServerOptions> = {
   ...CLIENT_RULES,
-  hostname: [text, "a host name or address"],
+  hostname: [(value) => text(value) && !/[\s/]/.test(value as string), "a host name or address"],
   port: [whole(0, 65_535), "a whole number from 0 to 65535"],
   tls: TLS_FILES_RULE,
 };

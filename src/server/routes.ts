@@ -1,6 +1,6 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { Hono, type HonoApp } from "../lib/hono.ts";
-import { callable, checkOptions, oneOf, type OptionRules, text, whole } from "../lib/option_rules.ts";
+import { callable, checkOptions, listOf, oneOf, type OptionRules, text, whole } from "../lib/option_rules.ts";
 import { isOrigin } from "./admission.ts";
 import { apiRoutes } from "./api/routes.ts";
 import { clientRoute } from "./clients.ts";
@@ -42,8 +42,8 @@ export const ROUTE_RULES: OptionRules<RouteOptions> = {
   authenticate: [callable, "a function"],
   authorize: [callable, "a function"],
   origins: [
-    (value) => value === "*" || (Array.isArray(value) && value.every((each) => text(each) && isOrigin(each))),
-    '"*" or a list of origins https://host',
+    (value) => value === "*" || listOf(isOrigin)(value),
+    '"*" or a list of origins like "https://example.com" or "file://"',
   ],
   onMessage: [callable, "a function"],
   concurrency: [

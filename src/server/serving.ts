@@ -232,9 +232,9 @@ export interface RouteOptions {
     access: ChannelAccess,
   ) => boolean | Required<MemberOptions> | Promise<boolean | Required<MemberOptions>>;
   /**
-   * The origins of web pages that may connect, for example `["https://example.com"]`, or "*" for all. Pages
-   * served from this node's host or from the public URL of a running node need not be listed. Loopback
-   * origins such as `localhost` get this exemption only if the cluster has the option `dev`.
+   * The origins of web pages and apps that may connect, for example `["https://example.com", "file://"]`, or "*"
+   * for all. Pages served from this node's host or from the public URL of a running node need not be listed.
+   * Pages from loopback hosts such as `localhost` must be listed, unless the cluster has the option `dev`.
    */
   readonly origins?: "*" | readonly string[];
   /**

@@ -195,7 +195,7 @@ const PROTECTIONS: readonly Guard[] = [
   {
     harm: "a client invents the address from which a trusted proxy forwards its requests",
     file: "src/server/client_address.ts",
-    guard: "while (isIn(this.#trusted, client.address)) {",
+    guard: "for (let hop = 0; this.#isProxy(client, hop); hop++) {",
     instead: "for (;;) {",
     testFile: "test/server/limits.test.ts",
     testName: "authenticate gets the last address of X-Forwarded-For",

@@ -201,7 +201,15 @@ describe("upgrade requests from different origins", () => {
     ["a page of the node's own host", { origin: "http://localhost:1", host: "localhost:1" }, {}, 101],
     ["a page of the node's own host behind TLS", { origin: "https://localhost", host: "localhost" }, {}, 101],
     ["a page of another host", { origin: "https://evil.example" }, {}, 403],
-    ["a page of another port", { origin: "http://localhost:2", host: "localhost:1" }, {}, 403],
+    ["a development server, with dev", { origin: "http://localhost:2", host: "localhost:1" }, {}, 101],
+    ["a development server on IPv6, with dev", { origin: "http://[::1]:5173" }, {}, 101],
+    ["a host whose name only begins with localhost", { origin: "http://localhost.example" }, {}, 403],
+    ["a listed local file", { origin: "file://" }, { origins: ["file://"] }, 101],
+    ["an unlisted local file", { origin: "file://" }, { authenticate: () => ({}) }, 403],
+    ["a sandboxed page, if local files are listed", { origin: "null" }, { origins: ["file://"] }, 403],
+    ["a page in a list with spaces and a gap", { origin: "https://b.example" }, {
+      origins: ["", " https://b.example/ "],
+    }, 101],
     ["a page with the origin null", { origin: "null" }, {}, 403],
     ["a page with an invalid origin", { origin: "::" }, {}, 403],
     ["a listed page", { origin: "https://app.example" }, { origins: ["https://app.example"] }, 101],
@@ -250,9 +258,9 @@ describe("upgrade requests from different origins", () => {
 
   test("the refusal of a page names its origin and the option that admits it", async () => {
     const { url } = await served();
-    const response = await fetch(`${url}/ws`, { headers: { origin: "http://localhost:5173" } });
+    const response = await fetch(`${url}/ws`, { headers: { origin: "https://app.example" } });
     expect(((await response.json()) as { error: { message: string } }).error.message).toBe(
-      'a page from "http://localhost:5173" may not connect: list its origin in the option origins',
+      'a page from "https://app.example" may not connect: list its origin in the option origins',
     );
   });
 
@@ -263,17 +271,6 @@ describe("upgrade requests from different origins", () => {
     expect((await connect(await served(), "/ws", page)).status).toBe(403);
     expect((await connect(await served({ authenticate: () => ({}) }), "/ws", page)).status).toBe(403);
     expect((await connect(await served({ origins: [page.origin] }), "/ws", page)).status).toBe(101);
-  });
-
-  test("with the option `dev`, a page may use any loopback name for a node's public URL", async () => {
-    const listener = await served();
-    cluster.publicUrl = "ws://127.0.0.1:1";
-    const statusOf = async (origin: string) => (await connect(listener, "/ws", { origin })).status;
-    expect(await statusOf("http://localhost:1")).toBe(101);
-    expect(await statusOf("http://localhost:2")).toBe(403);
-    expect(await statusOf("http://example.com:1")).toBe(403);
-    cluster.publicUrl = "ws://example.com:1";
-    expect(await statusOf("http://localhost:1")).toBe(403);
   });
 
   test("the server accepts a web page whose origin matches the public URL of a node", async () => {

@@ -73,8 +73,8 @@ describe("the flags of a node", () => {
     ],
     [
       "a boolean with another value",
-      ["--dev=yes"],
-      '--dev must be true or false, not "yes"',
+      ["--dev=maybe"],
+      '--dev must be true or false, not "maybe"',
     ],
   ])("wrong flags of a node cause an error that names %s", (_what, args, message) => {
     expect(complaint(args)).toBe(message);

@@ -52,9 +52,9 @@ describe("a call that sends a stream", () => {
       [used, "read already"],
       [undefined, "undefined"],
       [5, "5"],
-      [{}, "[object Object]"],
-      [Promise.resolve("x"), "[object Promise]"],
-      [new WritableStream(), "[object WritableStream]"],
+      [{}, "{}"],
+      [Promise.resolve("x"), "an instance of Promise"],
+      [new WritableStream(), "an instance of WritableStream"],
     ];
     for (const [source, name] of invalid) {
       const call = world.a.cluster.deliverStream("plain", source as StreamSource);

@@ -75,7 +75,7 @@ describe("parseNodeList", () => {
   ])("parseNodeList() rejects the entry %s with an error that names it", (entry) => {
     const message = refusal(() => parse(entry));
     expect(message).toContain("nodes: entry ");
-    expect(message).toContain(JSON.stringify(entry).slice(0, 70));
+    expect(message).toContain(JSON.stringify(entry.replace(/user:pw|x=1/, "***")).slice(0, 70));
   });
 
   test("parseNodeList() skips the empty entries that a trailing comma leaves", () => {

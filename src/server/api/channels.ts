@@ -2,7 +2,7 @@ import { FlotillaError } from "../../lib/errors.ts";
 import { errorResponse } from "../errors.ts";
 import type { ServedCluster } from "../serving.ts";
 import type { HttpContext } from "../upgrade.ts";
-import { parseJson, readBody, requireConnectionId, wholeNumber } from "./input.ts";
+import { parseJson, readText, requireConnectionId, wholeNumber } from "./input.ts";
 import { messageOf } from "./messages.ts";
 
 const PAGE_CHANNELS_DEFAULT = 100;
@@ -47,9 +47,9 @@ export async function listChannels(c: HttpContext, cluster: ServedCluster): Prom
  */
 export async function putMember(c: HttpContext, cluster: ServedCluster): Promise<Response> {
   const connectionId = requireConnectionId(c.req.param("flotillaId"));
-  const body = await readBody(c.req.raw, INFO_BODY_BYTES_MAX, cluster.serving.clock);
+  const body = await readText(c.req.raw, INFO_BODY_BYTES_MAX, cluster.serving.clock);
   if (body instanceof Response) return body;
-  const options = body.byteLength === 0 ? {} : { info: parseJson(body, "info") };
+  const options = body.trim() === "" ? {} : { info: parseJson(body, "info") };
   await cluster.channel(nameOf(c)).add(connectionId, options);
   return Response.json({ subscribed: true });
 }

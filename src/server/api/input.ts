@@ -1,9 +1,11 @@
 /** Reads and checks the bodies, ids and numbers of API requests. */
-import { type Bytes, fromUtf8, joinBytes } from "../../lib/bytes.ts";
+import { type Bytes, joinBytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../../lib/ids.ts";
 import { errorResponse } from "../errors.ts";
+import { decodeBody } from "./charset.ts";
+import { jsonFault } from "./json_fault.ts";
 
 /** The idle timeout for reading a request body. */
 const BODY_PAUSE_MS_MAX = 30_000;
@@ -35,6 +37,12 @@ export async function readBody(request: Request, bytesMax: number, clock: Clock)
     }
     chunks.push(chunk);
   }
+}
+
+/** Like `readBody()`, but decodes the body. @throws FlotillaError `malformed` */
+export async function readText(request: Request, bytesMax: number, clock: Clock): Promise<string | Response> {
+  const body = await readBody(request, bytesMax, clock);
+  return body instanceof Response ? body : decodeBody(body, request.headers.get("content-type") ?? undefined);
 }
 
 /** Returns the body of a request, which may be empty. Throws `unsupported` if the body has already been read. */
@@ -132,19 +140,21 @@ export function isText(contentType: string): boolean {
  * Parses a JSON object. Error messages use `what` as the name of the object. @throws FlotillaError
  * `malformed`
  */
-export function parseJson(bytes: Bytes, what = "the body"): Readonly<Record<string, unknown>> {
-  let text: string;
-  let value: unknown;
-  try {
-    text = fromUtf8(bytes);
-    value = JSON.parse(text);
-  } catch (cause) {
-    throw new FlotillaError("malformed", `${what} is not JSON`, { cause });
-  }
+export function parseJson(text: string, what = "the body"): Readonly<Record<string, unknown>> {
+  const value = parseJsonValue(text, what);
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Record<string, unknown>;
   }
   throw new FlotillaError("malformed", `${what} must be a JSON object, not ${shown(text)}`);
+}
+
+/** Like `parseJson()`, for any JSON value. */
+export function parseJsonValue(text: string, what: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (cause) {
+    throw new FlotillaError("malformed", `${what} is not JSON: ${jsonFault(text)}`, { cause });
+  }
 }
 
 /** Returns `value` if it is a connectionId. Throws `malformed` for anything else. */

@@ -1,5 +1,5 @@
 import { fromBase64 } from "../../lib/base64.ts";
-import { type Bytes, fromUtf8, utf8 } from "../../lib/bytes.ts";
+import { type Bytes, utf8 } from "../../lib/bytes.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { errorResponse, STATUS_OF_OUTCOME } from "../errors.ts";
 import type { ServedCluster } from "../serving.ts";
@@ -10,6 +10,7 @@ import {
   isText,
   parseJson,
   readBody,
+  readText,
   requireConnectionId,
 } from "./input.ts";
 
@@ -36,7 +37,7 @@ export async function postMessages(c: HttpContext, cluster: MessagesCluster): Pr
   // The body limit is twice the maximum message size, plus room for the ids. Any message fits as base64,
   // which adds a third to its length. If JSON escapes make a text exceed the limit, the caller can use
   // base64.
-  const body = await readBody(c.req.raw, 2 * messageBytesMax + CONNECTION_IDS_BYTES_MAX, clock);
+  const body = await readText(c.req.raw, 2 * messageBytesMax + CONNECTION_IDS_BYTES_MAX, clock);
   if (body instanceof Response) return body;
   const request = parseJson(body);
   const connectionIds = connectionIdsOf(request);
@@ -62,8 +63,8 @@ export async function messageOf(
   c: HttpContext,
   { serving }: Pick<ServedCluster, "serving">,
 ): Promise<string | Bytes | Response> {
-  const body = await readBody(c.req.raw, serving.messageBytesMax, serving.clock);
-  return body instanceof Response || !isText(c.req.header("content-type") ?? "") ? body : textOf(body);
+  const read = isText(c.req.header("content-type") ?? "") ? readText : readBody;
+  return await read(c.req.raw, serving.messageBytesMax, serving.clock);
 }
 
 /** Reads the message from the `text` or `base64` field of a JSON body. */
@@ -80,12 +81,4 @@ function dataOf({ text, base64 }: Readonly<Record<string, unknown>>): string | B
       ? `base64 must be a string in base64, not ${shown(base64)}`
       : `text must be a string, not ${shown(text)}`,
   );
-}
-
-function textOf(body: Bytes): string {
-  try {
-    return fromUtf8(body);
-  } catch (cause) {
-    throw new FlotillaError("malformed", "a body with a text content type must be UTF-8", { cause });
-  }
 }

@@ -17,7 +17,7 @@ import {
   putMember,
 } from "./channels.ts";
 import { deleteConnection, getConnection, listConnections } from "./connections.ts";
-import { parseJson, readBody } from "./input.ts";
+import { parseJson, readText } from "./input.ts";
 import { postBroadcast, postMessage, postMessages } from "./messages.ts";
 import { deleteState, getState, putState } from "./state.ts";
 import { putStream, putStreams } from "./streams.ts";
@@ -101,9 +101,9 @@ async function leave(
   start: (options: DrainOptions) => Promise<unknown>,
 ): Promise<Response> {
   const { clock, logger } = cluster.serving;
-  const body = await readBody(c.req.raw, DRAIN_BODY_BYTES_MAX, clock);
+  const body = await readText(c.req.raw, DRAIN_BODY_BYTES_MAX, clock);
   if (body instanceof Response) return body;
-  const options = body.byteLength === 0 ? {} : parseJson(body);
+  const options = body.trim() === "" ? {} : parseJson(body);
   checkOptions<DrainOptions>(options, DRAIN_RULES);
   // Calls `start` in a later turn of the event loop, so that the response is sent before the server stops.
   clock.timer(0, () => {

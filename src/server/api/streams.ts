@@ -1,14 +1,16 @@
-import { FlotillaError, shown } from "../../lib/errors.ts";
+import { FlotillaError } from "../../lib/errors.ts";
 import type { StreamDelivery, StreamOptions, StreamResult } from "../../stream/contract.ts";
 import { STATUS_OF_OUTCOME } from "../errors.ts";
 import type { ServedCluster } from "../serving.ts";
 import type { HttpContext } from "../upgrade.ts";
+import { checkStreamCharset, decodeBody } from "./charset.ts";
 import {
   bodyOf,
   CONNECTION_IDS_BYTES_MAX,
   connectionIdsOf,
   isText,
   parseJson,
+  parseJsonValue,
   readFirstLine,
   requireConnectionId,
   wholeNumber,
@@ -50,7 +52,8 @@ export async function putStreams(c: HttpContext, cluster: StreamsCluster): Promi
   }
   const head = await readFirstLine(bodyOf(c.req.raw), CONNECTION_IDS_BYTES_MAX, cluster.serving.clock);
   if (head instanceof Response) return head;
-  const ids = connectionIdsOf(parseJson(head.line, "the first line of the body"));
+  const what = "the first line of the body";
+  const ids = connectionIdsOf(parseJson(decodeBody(head.line, undefined, what), what));
   const { totalBytes } = options;
   const streamed = totalBytes === undefined || c.req.query("totalBytes") !== undefined
     ? options
@@ -102,7 +105,9 @@ function toJson({ outcome, bytes, chunks, ms, reason }: StreamResult): Record<st
 /** Reads the stream options from the query and the headers. @throws FlotillaError `malformed` */
 function optionsOf(c: HttpContext): StreamOptions {
   const delivery = c.req.query("delivery") as StreamDelivery | undefined;
-  const messageType = isText(c.req.header("content-type") ?? "") ? "text" : "binary";
+  const contentType = c.req.header("content-type") ?? "";
+  const messageType = isText(contentType) ? "text" : "binary";
+  if (messageType === "text") checkStreamCharset(contentType);
   const numbers: { -readonly [Name in typeof NUMBERS[number]]?: number } = {};
   // This length is also correct for compressed bodies, because they are passed on without decompression.
   const length = c.req.header("content-length");
@@ -115,10 +120,5 @@ function optionsOf(c: HttpContext): StreamOptions {
 }
 
 function metadataOf(text: string | undefined): unknown {
-  if (text === undefined) return undefined;
-  try {
-    return JSON.parse(text);
-  } catch (cause) {
-    throw new FlotillaError("malformed", `metadata must be JSON, not ${shown(text)}`, { cause });
-  }
+  return text === undefined ? undefined : parseJsonValue(text, "metadata");
 }
