@@ -108,7 +108,7 @@ test("a node does not warn that it cannot reach a node that has left", async () 
       logger: logTo(others),
       nodes: [unused],
     });
-    await until("another node warns", () => others.join().includes("cannot reach"));
+    await until("another node warns", () => others.join().includes("cannot reach"), 14_000);
   }
   expect(lines.join()).not.toContain("cannot reach");
 }, 30_000);

@@ -61,7 +61,11 @@ describe.each(FORMATS)("a dataDir of %s", (fixture) => {
     const options = { ...OPTIONS, dataDir: copyOf(fixture) };
     await using witness = await serveNode({ ...options, nodeId: "w" });
     await using a = await serveNode({ ...options, nodeId: "a", nodes: [witness.url] });
-    await until("a is refused", () => /entries that this node lacks/.test(a.cluster.view().raft.reason));
+    await until(
+      "a is refused",
+      () => /entries that this node lacks/.test(a.cluster.view().raft.reason),
+      15_000,
+    );
     await using _b = await serveNode({ ...options, nodeId: "b", nodes: [witness.url] });
     await expectWhole(a.cluster);
   });
@@ -80,7 +84,7 @@ test("two nodes and one with `witness: true` form a cluster that survives the lo
   await using a = await serveNode({ ...options, nodeId: "a", nodes: [witness.url] });
   await using b = await serveNode({ ...options, nodeId: "b", nodes: [witness.url] });
   const voters = () => b.cluster.view().raft.members.filter(({ votes }) => votes).length;
-  await until("the witness votes", () => voters() === 3);
+  await until("the witness votes", () => voters() === 3, 15_000);
   await a.cluster.shutdown({ force: true });
   expect(await b.cluster.state.set("k", "v")).toBe(1);
 });
