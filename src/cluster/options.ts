@@ -1,6 +1,7 @@
 import { type ChannelOptions, CHANNELS_DEFAULTS, isChannelOptions } from "../channel/contract.ts";
 import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
+import { currentClusterOptions, type DeprecatedClusterOptions } from "../deprecated/options.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
@@ -44,7 +45,7 @@ import {
 import { type ClusterTransport, TRANSPORT_NAMES, type TransportName } from "../transport.ts";
 
 /** The options of `createCluster()`. All but `nodeId` have defaults. */
-export interface ClusterOptions {
+export interface ClusterOptions extends DeprecatedClusterOptions {
   /**
    * Identifies this node in the cluster. 1 to 128 bytes, no control characters. Two running nodes must not share an id.
    * It should stay the same across restarts, and must do so if the node has a `dataDir` or other nodes list the id.
@@ -108,7 +109,8 @@ export interface ClusterOptions {
    */
   readonly secret?: Secret | undefined;
   /**
-   * Where clients reach this node: an origin such as `wss://host`. Default: the URL that other nodes dial to
+   * Where clients reach this node: an origin such as `wss://host`, followed by the path prefix if a proxy
+   * removes one. Default: the URL that other nodes dial to
    * reach this node. If `serve()` has a separate `clusterPort`, the default is `nodeAddress` with the client
    * port.
    *
@@ -289,10 +291,12 @@ type Optional =
   | BrokerUrl;
 type BrokerUrl = "redisConnectionString" | "rabbitMQConnectionString";
 
+type CurrentOptions = Omit<ClusterOptions, keyof DeprecatedClusterOptions>;
+
 /** All options, checked and with defaults applied. */
 export type ResolvedOptions =
   & {
-    readonly [Name in Exclude<keyof ClusterOptions, Optional>]-?: Exclude<
+    readonly [Name in Exclude<keyof CurrentOptions, Optional>]-?: Exclude<
       ClusterOptions[Name],
       undefined
     >;
@@ -359,7 +363,7 @@ const SECRET_OPTIONS: readonly string[] = [
 ];
 
 /** For each option, a check and a description of the valid values for error messages. */
-const RULES: OptionRules<ClusterOptions> = {
+const RULES: OptionRules<CurrentOptions> = {
   nodeId: [isNodeId, "1 to 128 bytes of text without control characters"],
   nodeAddress: [isHost, "a host name or address"],
   nodePort: [whole(0, 65_535), "a port from 0 to 65535"],
@@ -381,8 +385,8 @@ const RULES: OptionRules<ClusterOptions> = {
   clusterName: [text, "a name"],
   secret: SECRET_RULE,
   publicUrl: [
-    (value) => value === null || isSocketOrigin(value),
-    "an origin ws://host:port or wss://host:port, or null",
+    (value) => value === null || isSocketUrl(value),
+    "a URL ws://host:port or wss://host:port, with a path prefix or without, or null",
   ],
   dev: [oneOf(true, false), "true or false"],
   seal: [oneOf("auto", "always", "never"), "auto, always or never"],
@@ -428,8 +432,9 @@ const RULES: OptionRules<ClusterOptions> = {
  *
  * @throws FlotillaError `invalid-option`, which names the option, its value and the valid values.
  */
-export function resolveOptions(options: ClusterOptions): ResolvedOptions {
-  checkOptions<ClusterOptions>(options, RULES, SECRET_OPTIONS);
+export function resolveOptions(written: ClusterOptions): ResolvedOptions {
+  const options = currentClusterOptions<CurrentOptions>(written);
+  checkOptions<CurrentOptions>(options, RULES, SECRET_OPTIONS);
   const all = { ...DEFAULTS, ...given(options) } as ResolvedOptions;
   const resolved: ResolvedOptions = Object.freeze({ ...all, logger: briefLogger(all.logger, all.clock) });
   if (!isNodeId(resolved.nodeId)) {
@@ -470,7 +475,7 @@ export function resolveOptions(options: ClusterOptions): ResolvedOptions {
 
 /** Throws `invalid-option` for a public URL that peers would not accept. Null and undefined are valid. */
 export function checkPublicUrl(publicUrl: string | null | undefined): void {
-  checkOptions<ClusterOptions>({ publicUrl }, RULES);
+  checkOptions<CurrentOptions>({ publicUrl }, RULES);
 }
 
 /** Returns the options for `ClusterLinks`. */
@@ -522,11 +527,15 @@ function isHost(value: unknown): boolean {
 }
 
 function isSocketOrigin(value: unknown): boolean {
+  return isSocketUrl(value) && new URL(value).pathname === "/";
+}
+
+function isSocketUrl(value: unknown): value is string {
   // Rejects whitespace and control characters. URL parsers strip some of them, but peers receive the raw
   // string.
   if (typeof value !== "string" || /[\s\p{Cc}]/u.test(value) || !URL.canParse(value)) return false;
   if (utf8Length(value) > PUBLIC_URL_BYTES_MAX) return false;
-  const { protocol, username, password, pathname, search, hash } = new URL(value);
+  const { protocol, username, password } = new URL(value);
   return (protocol === "ws:" || protocol === "wss:") && username === "" && password === "" &&
-    pathname === "/" && search === "" && hash === "";
+    !/[?#]/.test(value);
 }

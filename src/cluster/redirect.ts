@@ -14,8 +14,13 @@ const RECONNECT = '{"reconnect":true}';
  * the client chose its connectionId, the URL contains that id as `?id=`.
  */
 export function redirectUrl(publicUrl: string, endpoint: string, ownId: string | null): string {
-  const origin = publicUrl.replace(/\/$/, "");
-  return `${origin}${endpoint}${ownId === null ? "" : `?id=${encodeURIComponent(ownId)}`}`;
+  const base = publicUrl.replace(/\/$/, "");
+  const prefix = base.replace(/^[^/]*\/\/[^/]*/, "");
+  // The public URL may already end with the endpoint, and a proxy may have left its prefix in the endpoint.
+  const rest = prefix.endsWith(endpoint)
+    ? ""
+    : endpoint.slice(endpoint.startsWith(`${prefix}/`) ? prefix.length : 0);
+  return `${base}${rest}${ownId === null ? "" : `?id=${encodeURIComponent(ownId)}`}`;
 }
 
 /** Whether a close reason contains the URL to which the client should connect. */
