@@ -174,6 +174,12 @@ describe("the API with a token", () => {
     },
   );
 
+  test("a token from an environment variable that is not set opens nothing", async () => {
+    const response = await flotillaRoutes(cluster, { apiTokens: { [undefined]: "all", other: "read" } })
+      .request("/api/cluster", { headers: { authorization: "Bearer undefined" } });
+    expect(response.status).toBe(401);
+  });
+
   test("each token in apiTokens allows only requests within its scope: `read`, `send` or `all`", async () => {
     const tokens = { r: "read", s: "send", a: "all" } as const;
     const lines = [

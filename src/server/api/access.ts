@@ -13,11 +13,13 @@ export type AccessCheck = (c: HttpContext) => Promise<Response | undefined>;
  * loopback `Host` and no `Origin` header.
  */
 export function accessCheck(
-  serving: Pick<Serving, "countRejection" | "dev">,
+  serving: Pick<Serving, "countRejection" | "dev" | "logger">,
   { apiToken, apiTokens = {} }: Pick<RouteOptions, "apiToken" | "apiTokens">,
 ): AccessCheck {
   const rights = new Map(Object.entries(apiTokens));
   if (apiToken !== undefined) rights.set(apiToken, "all");
+  // That is what `{ [process.env.TOKEN]: "all" }` becomes if the variable is not set. Anybody could guess it.
+  if (rights.delete("undefined")) serving.logger.warn('ignored the API token "undefined": set its variable');
   if (rights.size > 0) return withTokens(serving, rights);
   return serving.dev ? notFromPages(serving) : closed(serving);
 }
