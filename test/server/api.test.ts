@@ -175,8 +175,10 @@ describe("the API with a token", () => {
   );
 
   test("a token from an environment variable that is not set opens nothing", async () => {
-    const response = await flotillaRoutes(cluster, { apiTokens: { [undefined]: "all", other: "read" } })
-      .request("/api/cluster", { headers: { authorization: "Bearer undefined" } });
+    const response = await ask(cluster, "GET /api/cluster", {
+      options: { apiTokens: { [undefined]: "all", other: "read" } },
+      headers: { authorization: "Bearer undefined" },
+    });
     expect(response.status).toBe(401);
   });
 
