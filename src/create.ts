@@ -14,6 +14,7 @@ import {
 } from "./cluster/options.ts";
 import { Outboxes } from "./connection/outboxes.ts";
 import { Directory } from "./directory/directory.ts";
+import { checkBrokerTlsFiles } from "./lib/broker_tls.ts";
 import { loadRedis } from "./lib/redis.ts";
 import { outdatedRuntime } from "./lib/runtime.ts";
 import { ClusterLinks } from "./link/links.ts";
@@ -91,7 +92,7 @@ export function raftNode(
   const openStorage = async (hasFailed: boolean): Promise<RaftStorage> => {
     // Loads node-redis now, so that a missing package makes `start()` fail. If it were loaded on first use,
     // the error would look like a failed connection to Redis, which the node only logs and retries.
-    if (isRedisWitness) await loadRedis();
+    if (isRedisWitness) await Promise.all([loadRedis(), checkBrokerTlsFiles(options.redisTls)]);
     if (dataDir === undefined) return new MemoryRaftStorage(random);
     const { openSqliteStorage } = await import("./raft/storage/sqlite.ts");
     return await openSqliteStorage({ dataDir, nodeId, random, logger, hasFailed });

@@ -1,3 +1,4 @@
+import type { BrokerTls } from "../src/lib/broker_tls.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
 import type { TlsFiles } from "../src/lib/tls_files.ts";
@@ -27,6 +28,9 @@ export interface TransportSettings {
   /** The URLs of the brokers that the transport uses. */
   readonly redisConnectionString?: string | undefined;
   readonly rabbitMQConnectionString?: string | undefined;
+  /** How to verify these brokers over TLS. */
+  readonly redisTls?: BrokerTls | undefined;
+  readonly rabbitMQTls?: BrokerTls | undefined;
   /** For `ws` only; see `WsTransportOptions.tls`. */
   readonly nodeTls?: TlsFiles | undefined;
   /**
@@ -42,7 +46,8 @@ export interface TransportSettings {
  * missing connection string, and for a broker without a secret (unless `dev` is set).
  */
 export function createTransport(settings: TransportSettings, context: TransportContext): ClusterTransport {
-  const { transportType, channelName, advertise = () => undefined } = settings;
+  const { transportType, channelName, redisTls, rabbitMQTls: rabbitMqTls, advertise = () => undefined } =
+    settings;
   switch (transportType) {
     case "ws": {
       const nodes = parseNodeList(settings.nodes, {
@@ -54,12 +59,22 @@ export function createTransport(settings: TransportSettings, context: TransportC
       return new WsTransport({ nodes, channelName, advertise, secret, tls }, context);
     }
     case "redis":
-      return redisTransport({ ...brokerOptions(settings, context), url: redisUrl(settings) }, context);
+      return redisTransport(
+        { ...brokerOptions(settings, context), url: redisUrl(settings), tls: redisTls },
+        context,
+      );
     case "rabbitmq":
-      return rabbitMqTransport({ ...brokerOptions(settings, context), url: rabbitMqUrl(settings) }, context);
+      return rabbitMqTransport({
+        ...brokerOptions(settings, context),
+        url: rabbitMqUrl(settings),
+        tls: rabbitMqTls,
+      }, context);
     case "hybrid": {
       const urls = { redisUrl: redisUrl(settings), rabbitMqUrl: rabbitMqUrl(settings) };
-      return hybridTransport({ ...brokerOptions(settings, context), ...urls }, context);
+      return hybridTransport(
+        { ...brokerOptions(settings, context), ...urls, redisTls, rabbitMqTls },
+        context,
+      );
     }
     default:
       if (typeof transportType !== "string") return transportType;

@@ -3,6 +3,7 @@ import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions } from "../deprecated/options.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
+import { BROKER_TLS_RULE, type BrokerTls, checkBrokerTls } from "../lib/broker_tls.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { briefLogger } from "../lib/brief_logger.ts";
@@ -21,7 +22,7 @@ import {
   whole,
 } from "../lib/option_rules.ts";
 import { type Random, systemRandom } from "../lib/random.ts";
-import { faultOfRedisUrl } from "../lib/redis.ts";
+import { parseRedisUrl } from "../lib/redis_url.ts";
 import { isServerRuntime } from "../lib/runtime.ts";
 import { type Secret, SECRET_RULE } from "../lib/secret.ts";
 import { serverClock } from "../lib/server_clock.ts";
@@ -81,17 +82,30 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    */
   readonly transportType?: TransportName | ClusterTransport | undefined;
   /**
-   * The URL of Redis for the transports `redis` and `hybrid`: `redis://`, `rediss://` (TLS), or
-   * `https://:TOKEN@host` for Redis over HTTP. Plain `http://` is allowed only if Redis runs on this machine.
-   * Either all nodes use HTTP or none does. Default none.
+   * The URL of Redis for the transports `redis` and `hybrid`:
+   * - `redis://user:password@host:port/database` for one server, or for a Redis Cluster, of which it may list
+   *   several servers: `host:port,host:port`.
+   * - `redis+sentinel://user:password@host:port,host:port/masterName/database`, with the hosts of the sentinels.
+   * - `rediss://` and `rediss+sentinel://` for the same with TLS.
+   * - `https://:TOKEN@host` for Redis over HTTP. Plain `http://` is allowed only if Redis runs on this machine.
+   *   Either all nodes use HTTP or none does.
+   *
+   * Default none.
    */
   readonly redisConnectionString?: string | undefined;
+  /**
+   * Certificates and checks for TLS to Redis, for the transport and for the `witness`. Default: the server must have
+   * a certificate for its host name, from a CA that the runtime trusts.
+   */
+  readonly redisTls?: BrokerTls | undefined;
   /**
    * The URL of RabbitMQ for `rabbitmq` and `hybrid`: `amqp://` or
    * `amqps://user:password@host:port/virtualHost`, or the `ws://` or `wss://` URL of a relay to RabbitMQ
    * (with `?vhost=` for a virtual host). Default none.
    */
   readonly rabbitMQConnectionString?: string | undefined;
+  /** Like `redisTls`, for an `amqps://` URL. */
+  readonly rabbitMQTls?: BrokerTls | undefined;
   /** The URL path on which nodes connect to each other. Default `/cluster`. */
   readonly channelName?: string | undefined;
   /**
@@ -264,8 +278,8 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
   readonly recoverAfterMs?: number | undefined;
   /**
    * Gives a cluster of two nodes a third vote. The value is the nodeId of a third node, or the URL of a Redis
-   * (`redis://` or `rediss://`). Set the same value on all nodes. A node that is the witness takes no
-   * clients, has no replicated state and never becomes the leader. Default none.
+   * (as in `redisConnectionString`, but not over HTTP). Set the same value on all nodes. A node that is the
+   * witness takes no clients, has no replicated state and never becomes the leader. Default none.
    */
   readonly witness?: string | undefined;
   /**
@@ -283,6 +297,8 @@ type Optional =
   | "secret"
   | "nodeUrl"
   | "nodeTls"
+  | "redisTls"
+  | "rabbitMQTls"
   | "publicUrl"
   | "dataDir"
   | "bootstrapExpect"
@@ -311,6 +327,8 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   transportType: "ws",
   redisConnectionString: undefined,
   rabbitMQConnectionString: undefined,
+  redisTls: undefined,
+  rabbitMQTls: undefined,
   channelName: "/cluster",
   nodes: [],
   clusterName: "flotilla",
@@ -360,6 +378,8 @@ const SECRET_OPTIONS: readonly string[] = [
   "witness",
   "redisConnectionString",
   "rabbitMQConnectionString",
+  "redisTls",
+  "rabbitMQTls",
 ];
 
 /** For each option, a check and a description of the valid values for error messages. */
@@ -375,6 +395,8 @@ const RULES: OptionRules<CurrentOptions> = {
   ],
   redisConnectionString: [text, "a URL"],
   rabbitMQConnectionString: [text, "a URL"],
+  redisTls: BROKER_TLS_RULE,
+  rabbitMQTls: BROKER_TLS_RULE,
   channelName: [(value) => typeof value === "string" && /^\/[\w\-./~]*$/.test(value), "a URL path"],
   nodes: [
     (value) =>
@@ -419,8 +441,8 @@ const RULES: OptionRules<CurrentOptions> = {
   witness: [
     (value) =>
       typeof value === "string" &&
-      (value.includes("//") ? faultOfRedisUrl(value) === undefined : isNodeId(value)),
-    "a nodeId or a URL redis://host:port/database with percent-encoded user and password",
+      (value.includes("//") || isNodeId(value)),
+    "a nodeId or a URL redis://host:port",
   ],
   logger: LOGGER_RULE,
   clock: CLOCK_RULE,
@@ -460,6 +482,7 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     );
   }
   ticksOf(resolved);
+  checkRedisOptions(resolved);
   // Trimming would cut this node off from the running ones, or from its files.
   for (const option of ["secret", "clusterName", "nodeId", "dataDir"] as const) {
     if ([resolved[option] ?? []].flat().every((value) => value === value.trim())) continue;
@@ -471,6 +494,17 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     throw new FlotillaError("invalid-option", 'seal must not be "never" without the option dev');
   }
   return resolved;
+}
+
+/** Checks the URL of a witness in Redis, and that `redisTls` has an effect. The transport checks its own URL. */
+function checkRedisOptions({ witness, redisTls, redisConnectionString = "" }: ResolvedOptions): void {
+  const witnessUsesTls = witness?.includes("//") === true && parseRedisUrl(witness, "witness").usesTls;
+  checkBrokerTls(redisTls, "redisTls");
+  if (redisTls === undefined || witnessUsesTls || /^\W*rediss/i.test(redisConnectionString)) return;
+  throw new FlotillaError(
+    "invalid-option",
+    "redisTls has no effect, because neither redisConnectionString nor witness begins with rediss",
+  );
 }
 
 /** Throws `invalid-option` for a public URL that peers would not accept. Null and undefined are valid. */

@@ -1,7 +1,12 @@
 /** Starts Redis servers for tests and benchmarks: on loopback, on free ports, without storing data on disk. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import process from "node:process";
+import { loadRedis } from "../../src/lib/redis.ts";
 import { freePort } from "./free_port.ts";
 import { ServerProcess } from "./server_process.ts";
+import { until } from "./until.ts";
 
 const START_MS_MAX = 10_000;
 
@@ -15,12 +20,12 @@ export interface Redis extends AsyncDisposable {
   readonly server: ServerProcess;
 }
 
-/** Starts a server on `port`, by default a free port. Rejects if `redis-server` is not installed. */
-export async function startRedis(port?: number): Promise<Redis> {
+/** Starts a server on `port`, by default a free port, with `more` arguments. Rejects if `redis-server` is not installed. */
+export async function startRedis(port?: number, more: readonly string[] = []): Promise<Redis> {
   const usedPort = port ?? await freePort();
   const args = ["--bind", "127.0.0.1", "--port", `${usedPort}`, "--save", "", "--appendonly", "no"];
   // Without this option, a replica would write the master's snapshot to disk.
-  args.push("--repl-diskless-load", "swapdb");
+  args.push("--repl-diskless-load", "swapdb", ...more);
   const server = await ServerProcess.start({
     program: "redis-server",
     args,
@@ -32,6 +37,18 @@ export async function startRedis(port?: number): Promise<Redis> {
     server,
     [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
   };
+}
+
+/** Sends one command to the Redis at `url`, on a connection of its own, and returns the answer. */
+export async function askRedis(url: string, ...words: string[]): Promise<unknown> {
+  const { createClient } = await loadRedis();
+  const client = createClient({ url, RESP: 2, socket: { reconnectStrategy: false } }).on("error", () => {});
+  await client.connect();
+  try {
+    return await client.sendCommand(words);
+  } finally {
+    if (client.isOpen) client.destroy();
+  }
 }
 
 /**
@@ -54,4 +71,164 @@ export async function someRedis(): Promise<SomeBroker> {
 export function namedBroker(variable: string): SomeBroker | undefined {
   const url = process.env[variable] ?? "";
   return url === "" ? undefined : { url, [Symbol.asyncDispose]: () => Promise.resolve() };
+}
+
+/** Several Redis processes that belong to a single test, and replace a master that is killed. */
+export interface RedisGroup extends AsyncDisposable {
+  readonly url: string;
+  /** The servers that have not been killed. */
+  readonly servers: readonly Redis[];
+  masterOf(key: string): Promise<Redis>;
+  /** Ends `redis` with SIGKILL. */
+  kill(redis: Redis): Promise<void>;
+}
+
+/** How long a master may be silent before it is replaced. */
+const FAILOVER_MS = 700;
+/** Without this option, a master waits five seconds before it sends its data to a replica. */
+const QUICK_SYNC = ["--repl-diskless-sync-delay", "0"];
+const portOf = ({ url }: Redis): string => new URL(url).port;
+const info = async ({ url }: Redis): Promise<string> => String(await askRedis(url, "INFO"));
+
+/** Starts a Redis Cluster of three masters and three replicas. Its URL names only the first master. */
+export function startRedisCluster(): Promise<RedisGroup> {
+  return startGroup(async (held, folder) => {
+    const busPorts = await Promise.all(Array.from({ length: 6 }, freePort));
+    const servers = await Promise.all(busPorts.map(async (bus) =>
+      held.use(
+        await startRedis(undefined, [
+          ...[
+            "--cluster-enabled",
+            "yes",
+            "--cluster-port",
+            `${bus}`,
+            "--cluster-node-timeout",
+            `${FAILOVER_MS}`,
+          ],
+          ...[
+            "--dir",
+            folder,
+            "--cluster-config-file",
+            `${bus}.conf`,
+            "--dbfilename",
+            `${bus}.rdb`,
+            ...QUICK_SYNC,
+          ],
+          // By default, a replica that has not got any data yet does not take over.
+          ...["--cluster-replica-validity-factor", "0"],
+        ]),
+      )
+    ));
+    const at = (index: number): Redis => servers[index] as Redis;
+    const firstSlots = [0, 5_461, 10_923, 16_384];
+    for (const [index, { url }] of servers.entries()) {
+      await askRedis(url, "CLUSTER", "SET-CONFIG-EPOCH", `${index + 1}`);
+      const [first = 0, next = 0] = firstSlots.slice(index);
+      if (index < 3) await askRedis(url, "CLUSTER", "ADDSLOTSRANGE", `${first}`, `${next - 1}`);
+      for (let other = 0; other < index; other++) {
+        await askRedis(url, "CLUSTER", "MEET", "127.0.0.1", portOf(at(other)), `${busPorts[other]}`);
+      }
+    }
+    for (let index = 0; index < 3; index++) {
+      const id = String(await askRedis(at(index).url, "CLUSTER", "MYID"));
+      const replicate = () =>
+        askRedis(at(index + 3).url, "CLUSTER", "REPLICATE", id).then(() => true, () => false);
+      await until("a replica to know its master", replicate, START_MS_MAX);
+    }
+    for (const redis of servers) {
+      await until(
+        "the Redis Cluster to form",
+        async () =>
+          String(await askRedis(redis.url, "CLUSTER", "INFO")).includes("cluster_state:ok") &&
+          String(await askRedis(redis.url, "CLUSTER", "NODES")).match(/slave/g)?.length === 3 &&
+          !(await info(redis)).includes("master_link_status:down"),
+        START_MS_MAX,
+      );
+    }
+    const portFor = async (key: string): Promise<unknown> => {
+      const slot = await askRedis(at(0).url, "CLUSTER", "KEYSLOT", key) as number;
+      const rows = await askRedis(at(0).url, "CLUSTER", "SLOTS") as [number, number, [string, number]][];
+      return rows.find(([first, last]) => first <= slot && slot <= last)?.[2][1];
+    };
+    return { url: at(0).url, servers, portFor };
+  });
+}
+
+/** Starts a master named `main`, a replica and three sentinels. The sentinels have a password. */
+export function startRedisSentinels(): Promise<RedisGroup & { readonly sentinels: readonly Redis[] }> {
+  return startGroup(async (held, folder) => {
+    const master = held.use(await startRedis(undefined, ["--dir", folder, ...QUICK_SYNC]));
+    const replica = held.use(
+      await startRedis(undefined, ["--dir", folder, "--replicaof", "127.0.0.1", portOf(master)]),
+    );
+    await until(
+      "the replica to connect",
+      async () => (await info(replica)).includes("link_status:up"),
+      START_MS_MAX,
+    );
+    const sentinels = await Promise.all([1, 2, 3].map(async (): Promise<Redis> => {
+      const port = await freePort(), file = join(folder, `${port}.conf`);
+      writeFileSync(
+        file,
+        [
+          `bind 127.0.0.1\nport ${port}\ndir ${folder}\nrequirepass a+b`,
+          `sentinel monitor main 127.0.0.1 ${portOf(master)} 2`,
+          `sentinel down-after-milliseconds main ${FAILOVER_MS}`,
+          // Sentinels that split their votes try again after twice this time.
+          "sentinel failover-timeout main 2000\n",
+        ].join("\n"),
+      );
+      const program = { program: "redis-server", args: [file, "--sentinel"], startMsMax: START_MS_MAX };
+      const server = held.use(await ServerProcess.start({ ...program, readyText: "+monitor" }));
+      return {
+        url: `redis://:a+b@127.0.0.1:${port}`,
+        server,
+        [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
+      };
+    }));
+    for (const { url } of sentinels) {
+      const knows = async (what: string) =>
+        (await askRedis(url, "SENTINEL", what, "main") as unknown[]).length;
+      const isReady = async () => await knows("SENTINELS") === 2 && await knows("REPLICAS") === 1;
+      await until("the sentinels to know all servers", isReady, START_MS_MAX);
+    }
+    const portFor = async (): Promise<unknown> =>
+      (await askRedis(
+        (sentinels[2] as Redis).url,
+        "SENTINEL",
+        "GET-MASTER-ADDR-BY-NAME",
+        "main",
+      ) as string[])[1];
+    const hosts = sentinels.map((sentinel) => `127.0.0.1:${portOf(sentinel)}`).join(",");
+    return {
+      url: `redis+sentinel://${hosts}/main?sentinel_password=a+b`,
+      servers: [master, replica],
+      sentinels,
+      portFor,
+    };
+  });
+}
+
+async function startGroup<
+  Parts extends { url: string; servers: Redis[]; portFor(key: string): Promise<unknown> },
+>(
+  start: (held: AsyncDisposableStack, folder: string) => Promise<Parts>,
+): Promise<Parts & RedisGroup> {
+  await using starting = new AsyncDisposableStack();
+  const folder = mkdtempSync(join(tmpdir(), "redis-"));
+  starting.defer(() => rmSync(folder, { recursive: true, force: true }));
+  const parts = await start(starting, folder), { servers } = parts;
+  const held = starting.move();
+  return {
+    ...parts,
+    async masterOf(key) {
+      const port = String(await parts.portFor(key));
+      return servers.find((redis) => portOf(redis) === port) as Redis;
+    },
+    async kill(redis) {
+      process.kill(Number(/process_id:(\d+)/.exec(await info(redis))?.[1]), "SIGKILL");
+      if (servers.includes(redis)) servers.splice(servers.indexOf(redis), 1);
+    },
+    [Symbol.asyncDispose]: () => held.disposeAsync(),
+  };
 }

@@ -1,7 +1,7 @@
 /**
  * Runs the protocol code of @cloudamqp/amqp-client over a `Pipe`. The package's own clients are not usable:
  * they leave Nagle's algorithm on, which delays small writes by up to 40 ms, and invalid bytes or failed
- * writes can end the process.
+ * writes can end the process. `amqp_parts.ts` checks the private parts of the package that this file uses.
  */
 import { type Bytes, concatBytes, viewOf } from "../../src/lib/bytes.ts";
 import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";

@@ -1,13 +1,15 @@
 /** Carries AMQP's bytes over TCP or TLS. */
 import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { prepareTls } from "../../src/lib/tls_node.ts";
+import type { BrokerTls } from "../../src/lib/broker_tls.ts";
+import { prepareBrokerTls } from "../../src/lib/broker_tls_node.ts";
 import type { Pipe, PipeEvents } from "./amqp_pipe.ts";
 
 export interface TcpEnd {
   readonly host: string;
   readonly port: number;
-  readonly tls: boolean;
+  /** Undefined for a connection without TLS. */
+  readonly tls?: BrokerTls | undefined;
 }
 
 /** Opens a TCP or TLS connection to the broker. Rejects if the attempt fails or `signal` aborts. */
@@ -16,7 +18,7 @@ export async function openTcpPipe(
   events: PipeEvents,
   signal: AbortSignal,
 ): Promise<Pipe> {
-  const prepared = tls ? await prepareTls(host, port, signal) : {};
+  const prepared = tls ? await prepareBrokerTls(host, port, tls, signal) : {};
   return await new Promise((resolve, reject) => {
     if (signal.aborted) return reject(signal.reason);
     const socket = tls ? connectTls({ host, port, ...prepared }) : connect({ host, port });

@@ -10,6 +10,8 @@ export interface BrokerEvents {
   message(channel: string, message: Uint8Array): void;
   /** Called when the connection fails. May be called more than once, even before `open()` has resolved. */
   lost(reason: string): void;
+  /** Called when the connection works, but less well than it could. `reason` is for the log. */
+  impaired?(reason: string): void;
 }
 
 /** An open connection, which publishes messages and receives those of its channels. */
@@ -33,6 +35,11 @@ export interface Broker {
   /** The broker's URL without user, password and token, for logs. */
   readonly address: string;
   /**
+   * The number of the Redis database. Redis's channels belong to no database, so the transport itself keeps the nodes
+   * of different databases apart. Default 0.
+   */
+  readonly database?: number;
+  /**
    * The maximum packet size, in bytes. The enclosing broker message adds up to `MESSAGE_OVERHEAD_BYTES_MAX`
    * bytes.
    */
@@ -47,14 +54,25 @@ export interface Broker {
    * to that node (see `silenceMs`). On timeout the node closes the connection.
    */
   readonly answerMs: number;
-  /** Loads the client library. Rejects when its npm package is not installed. */
+  /**
+   * If `reason`, from a failed connection or message, says that the broker refuses this node, returns what an operator
+   * should do. Returns undefined if the broker may only be away.
+   */
+  remedyFor?(reason: string): string | undefined;
+  /** Loads the client library. Rejects when its npm package is not installed, or a TLS file cannot be used. */
   load(): Promise<unknown>;
   /**
    * Makes a single connection attempt and subscribes to `channels`. Resolves when all subscriptions are
    * active. Rejects if the attempt fails or `signal` aborts. After a failure, the caller must abort `signal`,
-   * which releases everything. Channel names consist of letters, digits and colons.
+   * which releases everything. Channel names consist of letters, digits and colons. `ownChannels` are those of
+   * `channels` to which no other node subscribes.
    */
-  open(channels: readonly string[], events: BrokerEvents, signal: AbortSignal): Promise<BrokerConnection>;
+  open(
+    channels: readonly string[],
+    events: BrokerEvents,
+    signal: AbortSignal,
+    ownChannels?: readonly string[],
+  ): Promise<BrokerConnection>;
 }
 
 /** A broker message is at most this many bytes longer than the packet that it carries. */

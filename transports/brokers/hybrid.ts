@@ -2,6 +2,7 @@
  * Redis and RabbitMQ together: nodes find each other through Redis and exchange packets through RabbitMQ.
  * While Redis is down, nodes that already know each other still exchange packets.
  */
+import type { BrokerTls } from "../../src/lib/broker_tls.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import { rabbitMqBroker } from "./rabbitmq.ts";
 import { redisBroker } from "./redis.ts";
@@ -12,6 +13,8 @@ export interface HybridTransportOptions extends BrokerOptions {
   readonly redisUrl: string;
   /** See `RabbitMqTransportOptions.url`. */
   readonly rabbitMqUrl: string;
+  readonly redisTls?: BrokerTls | undefined;
+  readonly rabbitMqTls?: BrokerTls | undefined;
 }
 
 /**
@@ -20,9 +23,13 @@ export interface HybridTransportOptions extends BrokerOptions {
  * @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`).
  */
 export function hybridTransport(
-  { redisUrl, rabbitMqUrl, ...options }: HybridTransportOptions,
+  { redisUrl, rabbitMqUrl, redisTls, rabbitMqTls, ...options }: HybridTransportOptions,
   context: TransportContext,
 ): BrokerTransport {
-  const brokers = { name: "hybrid", discovers: redisBroker(redisUrl), carries: rabbitMqBroker(rabbitMqUrl) };
+  const brokers = {
+    name: "hybrid",
+    discovers: redisBroker(redisUrl, redisTls),
+    carries: rabbitMqBroker(rabbitMqUrl, rabbitMqTls),
+  };
   return new BrokerTransport(brokers, options, context);
 }

@@ -7,28 +7,35 @@
  * - `packet`: the content is a link-layer packet, which the link layer encrypts where necessary.
  * - `introduction`: the content is `nonce 12 | ciphertext`: who the sender is, and possibly a packet.
  * - `echo`: no content; a node publishes it to its own channels to test its subscriptions.
+ * - `knock` and `knockAnswer`: no content, and a fingerprint in place of the address (strangers.ts).
  */
-import { type Bytes, concatBytes, fromUtf8, hex, utf8 } from "../../src/lib/bytes.ts";
+import { type Bytes, concatBytes, fromUtf8, getUint32, hex, setUint32, utf8 } from "../../src/lib/bytes.ts";
 import { derivedBits, derivedNameKey } from "../../src/lib/derived_bits.ts";
 import { isNodeId } from "../../src/lib/ids.ts";
 import type { Random } from "../../src/lib/random.ts";
 
 /** The first byte of a message. Its upper four bits are the version of this format. */
-export const KIND = { packet: 0x11, introduction: 0x12, echo: 0x13 } as const;
+export const KIND = { packet: 0x11, introduction: 0x12, echo: 0x13, knock: 0x14, knockAnswer: 0x15 } as const;
 export const ADDRESS_BYTES = 16;
 export const HEADER_BYTES: number = 1 + ADDRESS_BYTES;
-export const INSTANCE_BYTES = 8;
+export const INSTANCE_BYTES = 4;
+/** The database follows the instance. Releases without it take both for an instance of eight bytes. */
+const DATABASE_AT = 2 + INSTANCE_BYTES;
+const ID_AT = DATABASE_AT + 4;
 const NONCE_BYTES = 12;
 /** The flag bits of an encoded `Introduction`. */
 const ASKS = 1;
 const HAS_PACKET = 2;
 const HAS_DISCOVERED = 4;
+const HAS_DATABASE = 8;
 
 /** The data with which a node introduces itself to others. */
 export interface Introduction {
   readonly nodeId: string;
   /** A random id of the sender's transport. Distinguishes two processes that use the same nodeId. */
   readonly instance: Bytes;
+  /** See `Broker.database`. Undefined if the sender is of a release that ignores databases. */
+  readonly database: number | undefined;
   /** Whether each receiver should reply with its own introduction. */
   readonly asks: boolean;
   /** True in the answers of a node that has finished its own discovery. */
@@ -68,19 +75,31 @@ export class BrokerKeys {
     return channelOf(await this.#name("discovery"));
   }
 
+  /** Returns the channel for `Strangers`. Call this on keys that were derived without a secret. */
+  async lobbyChannel(): Promise<string> {
+    return channelOf(await this.#name("lobby"));
+  }
+
+  /** Returns bytes that are equal for all nodes with this cluster name and secret, and name no channel. */
+  async fingerprint(): Promise<Bytes> {
+    return await this.#name("fingerprint");
+  }
+
   /** Encrypts a node's `Introduction` with AES-GCM. Returns the message to publish. */
   async encryptIntroduction(sender: Bytes, introduction: Introduction, random: Random): Promise<Bytes> {
-    const { nodeId, instance, asks, hasDiscovered, packet } = introduction;
+    const { nodeId, instance, database, asks, hasDiscovered, packet } = introduction;
     const header = headerOf(KIND.introduction, sender);
     const id = utf8(nodeId);
     const flags = (asks ? ASKS : 0) | (hasDiscovered ? HAS_DISCOVERED : 0) |
-      (packet === undefined ? 0 : HAS_PACKET);
+      (packet === undefined ? 0 : HAS_PACKET) | (database === undefined ? 0 : HAS_DATABASE);
     const plain = concatBytes(
       Uint8Array.of(flags, id.byteLength),
       instance,
+      new Uint8Array(ID_AT - DATABASE_AT),
       id,
       packet ?? new Uint8Array(0),
     );
+    setUint32(plain, DATABASE_AT, database ?? 0);
     // Random nonces are unlikely to collide here, because a node encrypts only a few introductions and then
     // resends the same ciphertexts.
     const iv = random.bytes(NONCE_BYTES);
@@ -103,15 +122,15 @@ export class BrokerKeys {
         await crypto.subtle.decrypt(parameters, this.#introductionKey, ciphertext),
       );
       const [flags = 0, idBytes = 0] = plain;
-      const idAt = 2 + INSTANCE_BYTES;
-      const nodeId = fromUtf8(plain.subarray(idAt, idAt + idBytes));
-      if (plain.byteLength < idAt + idBytes || !isNodeId(nodeId)) return undefined;
+      const nodeId = fromUtf8(plain.subarray(ID_AT, ID_AT + idBytes));
+      if (plain.byteLength < ID_AT + idBytes || !isNodeId(nodeId)) return undefined;
       return {
         nodeId,
-        instance: plain.slice(2, idAt),
+        instance: plain.slice(2, DATABASE_AT),
+        database: (flags & HAS_DATABASE) === 0 ? undefined : getUint32(plain, DATABASE_AT),
         asks: (flags & ASKS) !== 0,
         hasDiscovered: (flags & HAS_DISCOVERED) !== 0,
-        packet: (flags & HAS_PACKET) === 0 ? undefined : plain.slice(idAt + idBytes),
+        packet: (flags & HAS_PACKET) === 0 ? undefined : plain.slice(ID_AT + idBytes),
       };
     } catch {
       return undefined;

@@ -29,6 +29,11 @@ const QUEUE_BYTES_MAX = 32 * 1_048_576;
 const MESSAGE_COST_BYTES = 256;
 /** The maximum number of distinct failure reasons logged per broker outage. */
 const LOGGED_REASONS_MAX = 8;
+/**
+ * How long a refusal counts, unless the broker refuses again or works. Longer than the pause between two attempts,
+ * because a broker that refuses sometimes closes the connection before it says why.
+ */
+const REFUSAL_MS = 10_000;
 /** How long `stop()` waits for the broker to accept the last messages. */
 const FLUSH_MS_MAX = 1_000;
 /** How long `stop()` waits for connections to close. */
@@ -47,6 +52,8 @@ export interface PersistentConnectionOptions {
   readonly broker: Broker;
   /** The channels to subscribe to. */
   readonly channels: readonly string[];
+  /** Those of `channels` to which no other node subscribes. */
+  readonly ownChannels: readonly string[];
   readonly context: TransportContext;
   /** The message that the node publishes to itself to test its subscriptions. */
   readonly echo: Bytes;
@@ -92,7 +99,10 @@ export class PersistentConnection {
   #timer: Timer | undefined;
   /** The failure reasons already logged during the current outage. */
   readonly #loggedReasons = new Set<string>();
+  /** Why the broker last rejected a message on the current connection. */
   #lastRefusal: string | undefined;
+  #refusal: { readonly text: string; readonly until: number } | undefined;
+  #impairmentLogged = false;
   /** When the last stable connection was lost, in `Clock.now()` milliseconds. */
   #lostAt = -Infinity;
   #onFlushed: () => void = () => {};
@@ -141,6 +151,14 @@ export class PersistentConnection {
     return this.#current?.connection !== undefined && this.#current.echoes.passed;
   }
 
+  /** Why the broker refuses this node, with the remedy. See `ClusterTransport.refusal`. */
+  get refusal(): string | undefined {
+    const refusal = this.#refusal;
+    return refusal !== undefined && this.#options.context.clock.now() < refusal.until
+      ? refusal.text
+      : undefined;
+  }
+
   /** Returns the bytes queued for `channel` and not yet accepted by the broker. */
   queuedBytes(channel: string): number {
     return this.#current?.channelBytes.get(channel) ?? 0;
@@ -175,7 +193,7 @@ export class PersistentConnection {
   }
 
   #connect(): void {
-    const { broker, channels, context: { clock, random } } = this.#options;
+    const { broker, channels, ownChannels, context: { clock, random } } = this.#options;
     const attempt: Attempt = {
       connection: undefined,
       over: false,
@@ -189,7 +207,7 @@ export class PersistentConnection {
     };
     this.#current = attempt;
     this.#timer = clock.timer(OPEN_MS_MAX, () => this.#fail(attempt, `no answer within ${OPEN_MS_MAX} ms`));
-    const opening = broker.open(channels, this.#eventsFor(attempt), attempt.abort.signal).then(
+    const opening = broker.open(channels, this.#eventsFor(attempt), attempt.abort.signal, ownChannels).then(
       async (connection) => {
         if (attempt.over) return await connection.close();
         attempt.connection = connection;
@@ -226,6 +244,7 @@ export class PersistentConnection {
       if (attempt.over) return;
       this.#options.dropped("refused");
       this.#lastRefusal = reasonOf(thrown);
+      this.#noteRefusal(this.#lastRefusal);
     });
   }
 
@@ -234,17 +253,25 @@ export class PersistentConnection {
       message: (channel, message) => {
         if (attempt.over) return;
         attempt.echoes.received(channel);
-        if (attempt.echoes.passed && attempt.connection !== undefined) this.#logRecovery();
+        if (attempt.echoes.passed && attempt.connection !== undefined) this.#recovered();
         if (!this.#stopped) this.#options.message(channel, message);
       },
       lost: (reason) => this.#fail(attempt, reason),
+      impaired: (reason) => {
+        if (attempt.over || this.#impairmentLogged) return;
+        this.#impairmentLogged = true;
+        const { broker, context: { logger } } = this.#options;
+        logger.warn("the broker works, but less efficiently than it could", {
+          broker: broker.address,
+          reason,
+        });
+      },
     };
   }
 
   #opened(attempt: Attempt, connection: BrokerConnection): void {
     attempt.openedAt = attempt.progressAt = this.#options.context.clock.now();
     this.#timer?.cancel();
-    this.#lastRefusal = undefined;
     attempt.echoes.start(
       (channel, settled) => this.#send(attempt, connection, channel, this.#options.echo, settled),
       (now) => this.#inspect(attempt, now),
@@ -262,7 +289,19 @@ export class PersistentConnection {
     }
   }
 
-  #logRecovery(): void {
+  /** Sets `refusal` if `reason` is one. Returns its remedy. */
+  #noteRefusal(reason: string): string | undefined {
+    const { broker, context: { clock } } = this.#options;
+    const remedy = broker.remedyFor?.(reason);
+    if (remedy === undefined) return undefined;
+    const text = `cannot use the broker at ${broker.address} (${reason}): ${remedy}`;
+    this.#refusal = { text, until: clock.now() + REFUSAL_MS };
+    return remedy;
+  }
+
+  #recovered(): void {
+    // A node that may not publish still receives the messages of other nodes.
+    if (this.#lastRefusal === undefined) this.#refusal = undefined;
     if (this.#loggedReasons.size === 0) return;
     const { broker, context: { logger } } = this.#options;
     logger.info("the broker works again", { broker: broker.address });
@@ -275,14 +314,15 @@ export class PersistentConnection {
     this.#end(attempt);
     if (this.#stopped) return;
     const whole = this.#lastRefusal === undefined ? reason : `${reason}; ${this.#lastRefusal}`;
-    this.#logFailure(whole, attempt.connection !== undefined);
+    this.#logFailure(whole, this.#noteRefusal(whole), attempt.connection !== undefined);
+    this.#lastRefusal = undefined;
     if (attempt.echoes.passed && now - attempt.openedAt > STABLE_MS) this.#lostAt = now;
     if (now - this.#lostAt < QUICK_RETRIES_MS) this.#backoff.reset();
     this.#connectIn(this.#backoff.next());
   }
 
   /** Logs each distinct failure reason once per outage. */
-  #logFailure(reason: string, wasConnected: boolean): void {
+  #logFailure(reason: string, remedy: string | undefined, wasConnected: boolean): void {
     // Ignore numbers in the text, such as ports, when deciding whether this reason was already logged.
     const key = reason.replace(/\d+/g, "0");
     if (this.#loggedReasons.has(key) || this.#loggedReasons.size === LOGGED_REASONS_MAX) return;
@@ -293,7 +333,7 @@ export class PersistentConnection {
       ? "lost the connection to the broker; retrying"
       : "cannot connect to the broker; retrying";
     this.#loggedReasons.add(key);
-    logger.warn(event, { broker: broker.address, reason });
+    logger.warn(event, { broker: broker.address, reason, ...remedy === undefined ? {} : { remedy } });
   }
 
   #end(attempt: Attempt): void {

@@ -1,13 +1,22 @@
 /** RabbitMQ as a broker: over TCP, or over a WebSocket for runtimes without TCP. */
 import { loadAmqp } from "../../src/lib/amqp.ts";
+import {
+  type BrokerTls,
+  checkBrokerTls,
+  checkBrokerTlsFiles,
+  runtimeTlsRemedy,
+  tlsRemedy,
+} from "../../src/lib/broker_tls.ts";
+import { decodedPart, invalidUrl, parseConnectionString } from "../../src/lib/connection_string.ts";
 import { awaitDns } from "../../src/lib/dns.ts";
-import { FlotillaError } from "../../src/lib/errors.ts";
 import { withoutBrackets } from "../../src/lib/loopback.ts";
 import type { TransportContext } from "../../src/transport.ts";
+import { checkAmqpParts } from "./amqp_parts.ts";
 import type { OpenPipe } from "./amqp_pipe.ts";
 import { type Broker, DEFAULT_LIMITS } from "./contract.ts";
 import { type BrokerOptions, BrokerTransport } from "./transport.ts";
 
+const OPTION = "rabbitMQConnectionString";
 const FORMS =
   "amqp://user:password@host:port/virtualHost, or the same with amqps://, or a relay's ws:// or wss:// URL";
 /** RabbitMQ's default user and password. */
@@ -20,6 +29,8 @@ export interface RabbitMqTransportOptions extends BrokerOptions {
    * `wss://` URL with user and password, and with the virtual host in the query parameter `vhost`.
    */
   readonly url: string;
+  /** Applies to an `amqps://` URL. */
+  readonly tls?: BrokerTls | undefined;
 }
 
 /**
@@ -30,7 +41,7 @@ export function rabbitMqTransport(
   options: RabbitMqTransportOptions,
   context: TransportContext,
 ): BrokerTransport {
-  const broker = rabbitMqBroker(options.url);
+  const broker = rabbitMqBroker(options.url, options.tls);
   return new BrokerTransport({ name: "rabbitmq", discovers: broker, carries: broker }, options, context);
 }
 
@@ -39,34 +50,56 @@ export function rabbitMqTransport(
  *
  * @throws FlotillaError `invalid-option` for an invalid URL.
  */
-export function rabbitMqBroker(text: string): Broker {
-  const url = URL.parse(text);
-  if (url === null || url.hostname === "") throw invalidUrl(`must be ${FORMS}`);
+export function rabbitMqBroker(text: string, tls?: BrokerTls): Broker {
+  checkBrokerTls(tls, "rabbitMQTls");
+  const [url, ...others] = parseConnectionString(text, OPTION, FORMS);
   const { protocol, pathname, searchParams } = url;
   const overTcp = protocol === "amqp:" || protocol === "amqps:";
   const overWebSocket = protocol === "ws:" || protocol === "wss:";
-  if (!overTcp && !overWebSocket) throw invalidUrl(`must be ${FORMS}`);
+  if (!overTcp && !overWebSocket) throw invalidUrl(OPTION, `must be ${FORMS}`);
+  if (others.length > 0) {
+    throw invalidUrl(OPTION, "must have only one host, for example that of a load balancer");
+  }
+  if (tls !== undefined && protocol !== "amqps:") {
+    throw invalidUrl(OPTION, "must be amqps:// if rabbitMQTls is set");
+  }
   const login = {
-    user: decoded(url.username) || GUEST,
-    password: decoded(url.password) || GUEST,
-    virtualHost: (overTcp ? decoded(pathname.slice(1)) : searchParams.get("vhost")) || "/",
+    user: decodedPart(url.username, OPTION) || GUEST,
+    password: decodedPart(url.password, OPTION) || GUEST,
+    virtualHost: (overTcp ? decodedPart(pathname.slice(1), OPTION) : searchParams.get("vhost")) || "/",
   };
-  const openPipe = overTcp ? tcpPipe(url) : webSocketPipe(url);
+  const openPipe = overTcp ? tcpPipe(url, protocol === "amqps:" ? tls ?? {} : undefined) : webSocketPipe(url);
+  let warning: string | undefined;
   return {
     ...DEFAULT_LIMITS,
     address: `${protocol}//${url.host}`,
-    load: loadAmqp,
+    remedyFor: (reason) =>
+      loginRemedy(reason) ?? (overTcp ? tlsRemedy(reason, "rabbitMQTls") : runtimeTlsRemedy(reason)),
+    async load() {
+      warning = checkAmqpParts(await loadAmqp());
+      await checkBrokerTlsFiles(tls);
+    },
     async open(channels, events, signal) {
+      if (warning !== undefined) events.impaired?.(warning);
       const { openAmqp } = await import("./amqp.ts");
       return await openAmqp(openPipe, login, channels, events, signal);
     },
   };
 }
 
-function tcpPipe({ protocol, hostname, port }: URL): OpenPipe {
-  const tls = protocol === "amqps:";
+function loginRemedy(reason: string): string | undefined {
+  if (/ACCESS_REFUSED - Login/.test(reason)) return `check the user and the password in ${OPTION}`;
+  if (/NOT_ALLOWED.*vhost/.test(reason)) {
+    return `check the virtual host in ${OPTION}, and the user's access to it`;
+  }
+  return reason.includes("ACCESS_REFUSED")
+    ? "let this user configure, write and read the exchange flotilla and the queues amq.gen-*"
+    : undefined;
+}
+
+function tcpPipe({ hostname, port }: URL, tls: BrokerTls | undefined): OpenPipe {
   const host = withoutBrackets(hostname);
-  const end = { host, port: Number(port) || (tls ? 5_671 : 5_672), tls };
+  const end = { host, port: Number(port) || (tls === undefined ? 5_672 : 5_671), tls };
   return async (events, signal) => {
     await awaitDns(host, signal);
     const { openTcpPipe } = await import("./amqp_tcp.ts");
@@ -82,17 +115,4 @@ function webSocketPipe(url: URL): OpenPipe {
     const { openWebSocketPipe } = await import("./amqp_websocket.ts");
     return await openWebSocketPipe(relay.href, events, signal);
   };
-}
-
-function decoded(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    throw invalidUrl("has an invalid percent encoding: write % as %25");
-  }
-}
-
-/** Returns the error for an invalid URL. The message omits the URL, which may include a password. */
-function invalidUrl(why: string): FlotillaError {
-  return new FlotillaError("invalid-option", `rabbitMQConnectionString ${why}`);
 }

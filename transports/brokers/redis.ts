@@ -1,7 +1,16 @@
 /** Uses Redis Pub/Sub as a broker, over the Redis protocol or over HTTP. */
+import {
+  type BrokerTls,
+  checkBrokerTls,
+  checkBrokerTlsFiles,
+  runtimeTlsRemedy,
+} from "../../src/lib/broker_tls.ts";
+import { systemClock } from "../../src/lib/clock.ts";
+import { invalidUrl, parseConnectionString } from "../../src/lib/connection_string.ts";
 import { awaitDns } from "../../src/lib/dns.ts";
-import { FlotillaError } from "../../src/lib/errors.ts";
-import { faultOfLogin, faultOfRedisUrl, loadRedis } from "../../src/lib/redis.ts";
+import { loadRedis, redisRemedy } from "../../src/lib/redis.ts";
+import { RedisConnector } from "../../src/lib/redis_connector.ts";
+import { parseRedisUrl, type RedisUrl } from "../../src/lib/redis_url.ts";
 import { loadUpstash } from "../../src/lib/upstash.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import { isLoopbackUrl } from "../node_list.ts";
@@ -9,15 +18,20 @@ import { type Broker, DEFAULT_LIMITS } from "./contract.ts";
 import type { HttpEndpoint } from "./redis_http.ts";
 import { type BrokerOptions, BrokerTransport } from "./transport.ts";
 
-const FORMS = "redis://host:port, rediss://host:port or https://:TOKEN@host";
+const OPTION = "redisConnectionString";
+const FORMS =
+  "redis://host:port, rediss://host:port, redis+sentinel://host:port,host:port/masterName or https://:TOKEN@host";
 
 export interface RedisTransportOptions extends BrokerOptions {
   /**
-   * The URL of the Redis server: `redis://`, or `rediss://` for TLS. For Redis over HTTP, use
-   * `https://:TOKEN@host` (or `http://:TOKEN@127.0.0.1` for a local server). Use HTTP on all nodes or on
-   * none, because messages are encoded differently over HTTP.
+   * The URL of one Redis server or of any servers of a Redis Cluster: `redis://host:port,host:port`. With
+   * sentinels: `redis+sentinel://host:port,host:port/masterName`. Both use TLS if they begin with `rediss`. For Redis
+   * over HTTP, use `https://:TOKEN@host` (or `http://:TOKEN@127.0.0.1` for a local server). Use HTTP on all nodes or
+   * on none, because messages are encoded differently over HTTP.
    */
   readonly url: string;
+  /** Applies to a URL that begins with `rediss`. */
+  readonly tls?: BrokerTls | undefined;
 }
 
 /**
@@ -26,7 +40,7 @@ export interface RedisTransportOptions extends BrokerOptions {
  * @throws FlotillaError `invalid-option` for an invalid URL, or without a secret (see `BrokerOptions`).
  */
 export function redisTransport(options: RedisTransportOptions, context: TransportContext): BrokerTransport {
-  const broker = redisBroker(options.url);
+  const broker = redisBroker(options.url, options.tls);
   return new BrokerTransport({ name: "redis", discovers: broker, carries: broker }, options, context);
 }
 
@@ -35,62 +49,64 @@ export function redisTransport(options: RedisTransportOptions, context: Transpor
  *
  * @throws FlotillaError `invalid-option` for an invalid URL.
  */
-export function redisBroker(text: string): Broker {
-  const url = URL.parse(text);
-  if (url === null || url.hostname === "") throw invalidUrl(`must be ${FORMS}`);
-  const address = `${url.protocol}//${url.host}`;
-  switch (url.protocol) {
-    case "redis:":
-    case "rediss:": {
-      const fault = faultOfRedisUrl(text);
-      if (fault !== undefined) throw invalidUrl(fault);
-      return {
-        ...DEFAULT_LIMITS,
-        address,
-        load: loadRedis,
-        async open(channels, events, signal) {
-          await awaitDns(url.hostname, signal);
-          const { openRedisTcp } = await import("./redis_tcp.ts");
-          return await openRedisTcp(text, channels, events, signal);
-        },
-      };
-    }
-    case "http:":
-    case "https:": {
-      const endpoint = httpEndpoint(url);
-      return {
-        ...DEFAULT_LIMITS,
-        address,
-        // Hosted Redis is billed per command, so the node checks idle subscriptions less often than by
-        // default.
-        silenceMs: 5_000,
-        answerMs: 4_000,
-        load: loadUpstash,
-        async open(channels, events, signal) {
-          await awaitDns(url.hostname, signal);
-          const { openRedisHttp } = await import("./redis_http.ts");
-          return await openRedisHttp(endpoint, channels, events, signal);
-        },
-      };
-    }
-    default:
-      throw invalidUrl(`must be ${FORMS}`);
-  }
+export function redisBroker(text: string, tls?: BrokerTls): Broker {
+  checkBrokerTls(tls, "redisTls");
+  const urls = parseConnectionString(text, OPTION, FORMS);
+  return /^https?:$/.test(urls[0].protocol)
+    ? overHttp(urls)
+    : overTcp(parseRedisUrl(text, OPTION, FORMS), tls);
 }
 
-function httpEndpoint(url: URL): HttpEndpoint {
-  const { protocol, host, href, password, pathname, search } = url;
-  const fault = faultOfLogin(url);
-  if (fault !== undefined) throw invalidUrl(fault);
-  if (password === "") throw invalidUrl("needs the token: https://:TOKEN@host");
+function overTcp(url: RedisUrl, tls: BrokerTls | undefined): Broker {
+  const connector = new RedisConnector(url, tls, systemClock);
+  return {
+    ...DEFAULT_LIMITS,
+    address: url.shown,
+    database: url.database,
+    remedyFor: (reason) => redisRemedy(reason, OPTION),
+    load: () => Promise.all([loadRedis(), checkBrokerTlsFiles(tls)]),
+    async open(channels, events, signal, ownChannels = []) {
+      const { openRedisTcp } = await import("./redis_tcp.ts");
+      return await openRedisTcp(connector, channels, ownChannels, events, signal);
+    },
+  };
+}
+
+function overHttp([url, ...others]: readonly [URL, ...URL[]]): Broker {
+  if (others.length > 0) throw invalidUrl(OPTION, "must have only one host for Redis over HTTP");
+  const endpoint = httpEndpoint(url);
+  return {
+    ...DEFAULT_LIMITS,
+    address: endpoint.origin,
+    // Hosted Redis is billed per command, so the node checks idle subscriptions less often than by
+    // default.
+    silenceMs: 5_000,
+    answerMs: 4_000,
+    remedyFor: httpRemedy,
+    load: loadUpstash,
+    async open(channels, events, signal) {
+      await awaitDns(url.hostname, signal);
+      const { openRedisHttp } = await import("./redis_http.ts");
+      return await openRedisHttp(endpoint, channels, events, signal);
+    },
+  };
+}
+
+function httpRemedy(reason: string): string | undefined {
+  if (/the answer was 40[13]|WRONGPASS|NOPERM|Unauthorized/.test(reason)) {
+    return `check the token in ${OPTION}, which must allow writing`;
+  }
+  return runtimeTlsRemedy(reason);
+}
+
+function httpEndpoint({ protocol, host, href, password, pathname, search }: URL): HttpEndpoint {
+  if (password === "") throw invalidUrl(OPTION, "needs the token: https://:TOKEN@host");
   if (protocol === "http:" && !isLoopbackUrl(href)) {
-    throw invalidUrl("must be https://, because http:// would send the token unencrypted to another machine");
+    throw invalidUrl(
+      OPTION,
+      "must be https://, because http:// would send the token unencrypted to another machine",
+    );
   }
-  if (pathname !== "/" || search !== "") throw invalidUrl("must not have a path or query");
+  if (pathname !== "/" || search !== "") throw invalidUrl(OPTION, "must not have a path or query");
   return { origin: `${protocol}//${host}`, token: decodeURIComponent(password) };
-}
-
-/** The error message omits the URL, which may include a password. */
-function invalidUrl(why: string): FlotillaError {
-  return new FlotillaError("invalid-option", `redisConnectionString ${why}`);
 }

@@ -69,7 +69,11 @@ export async function openRedisHttp(
       };
       listening.push(
         subscribe(endpoint, channel, events, subscribed, cut.signal).then(over, (thrown) => {
-          over(reasonOf(thrown));
+          // On Node, `fetch` names the reason only in `cause`.
+          const cause = thrown instanceof Error && thrown.cause !== undefined
+            ? `: ${reasonOf(thrown.cause)}`
+            : "";
+          over(reasonOf(thrown) + cause);
         }),
       );
     });

@@ -1,98 +1,47 @@
 /** Redis over its own protocol, through node-redis: one connection publishes, another one subscribes. */
 import { Buffer } from "node:buffer";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import { every, systemClock } from "../../src/lib/clock.ts";
-import { FlotillaError, reasonOf } from "../../src/lib/errors.ts";
-import { loadRedis, singleUseSocket } from "../../src/lib/redis.ts";
+import { reasonOf } from "../../src/lib/errors.ts";
+import { childOf } from "../../src/lib/first_success.ts";
+import type { RedisClient } from "../../src/lib/redis.ts";
+import type { RedisConnector } from "../../src/lib/redis_connector.ts";
 import type { BrokerConnection, BrokerEvents } from "./contract.ts";
+import { type Publish, ShardedChannels } from "./redis_sharded_tcp.ts";
 
-/** How often the node checks whether Redis has become a replica. */
-const ROLE_CHECK_MS = 2_000;
+/** The first version of Redis that has sharded pub/sub. */
+const SHARDED_VERSION_MIN = 7;
 
-/**
- * Makes a single attempt to connect to `url` (`redis://` or `rediss://`); see `Broker.open`. The client
- * library is configured not to reconnect and not to queue commands, because `PersistentConnection` handles
- * lost connections.
- */
+/** Makes a single attempt to connect; see `Broker.open`. */
 export async function openRedisTcp(
-  url: string,
+  connector: RedisConnector,
   channels: readonly string[],
+  ownChannels: readonly string[],
   events: BrokerEvents,
   signal: AbortSignal,
 ): Promise<BrokerConnection> {
-  const { createClient } = await loadRedis();
-  const client = async () =>
-    createClient({
-      url,
-      RESP: 2,
-      disableOfflineQueue: true,
-      disableClientInfo: true,
-      socket: await singleUseSocket(url, signal),
-    });
-  const [publisher, subscriber] = await Promise.all([client(), client()]);
-  /**
-   * Rejects if this Redis is a replica, because nodes that are connected to its master would not receive this
-   * node's messages. Accepts replicas in a Redis Cluster, because they forward messages.
-   */
-  const refuseReplica = async (): Promise<void> => {
-    // Older Redis versions reject this command. Assume that such a server is not a replica.
-    const answer = await publisher.sendCommand(["HELLO"]).catch(() => []);
-    const facts = Array.isArray(answer) ? answer.map(String) : [];
-    const [role, mode] = ["role", "mode"].map((name) => facts[facts.indexOf(name) + 1]);
-    if (role !== "replica" || mode === "cluster") return;
-    throw new FlotillaError(
-      "node-lost",
-      "this Redis is a replica: nodes connected to its master would not receive this node's messages",
-    );
-  };
-  const roleChecks = every(systemClock, ROLE_CHECK_MS, () => {
-    if (publisher.isReady) refuseReplica().catch((thrown) => events.lost(reasonOf(thrown)));
-  });
-  const close = (): Promise<void> => {
-    roleChecks.cancel();
-    for (const each of [publisher, subscriber]) {
-      try {
-        each.destroy();
-      } catch {
-        // The client was already closed.
-      }
-    }
-    return Promise.resolve();
-  };
-  for (const each of [publisher, subscriber]) {
-    each.on("error", (error: unknown) => events.lost(whyLost(error)));
-    each.on("end", () => events.lost("the connection was closed"));
-  }
-  signal.addEventListener("abort", () => void close(), { once: true });
+  const life = childOf(signal);
   try {
-    signal.throwIfAborted();
-    await Promise.all([publisher.connect(), subscriber.connect()]);
-    await refuseReplica();
+    const { clients, shards, version } = await connector.connect(2, events.lost, life.signal);
+    const [publisher, subscriber] = clients as [RedisClient, RedisClient];
     // If the attempt was aborted, the Redis client is closed, and `subscribe()` would hang forever.
-    signal.throwIfAborted();
+    life.signal.throwIfAborted();
     const received = (message: Buffer, channel: Buffer): void => events.message(channel.toString(), message);
     await subscriber.subscribe([...channels], received, true);
-    signal.throwIfAborted();
+    life.signal.throwIfAborted();
+    const plain: Publish = (channel, message) => publisher.publish(channel, message);
+    const sharded = shards === undefined || version < SHARDED_VERSION_MIN || ownChannels.length === 0
+      ? undefined
+      : new ShardedChannels({ shards, channels, ownChannels, plain, events, signal: life.signal });
+    return {
+      async publish(channel: string, { buffer, byteOffset, byteLength }: Bytes) {
+        const message = Buffer.from(buffer, byteOffset, byteLength);
+        await (sharded?.publish(channel, message) ?? plain(channel, message));
+      },
+      close: () => Promise.resolve(life.abort()),
+    };
   } catch (thrown) {
-    // Reports the cause, such as a wrong password, before `close()` reports that "the connection was closed".
     events.lost(reasonOf(thrown));
-    await close();
+    life.abort();
     throw thrown;
   }
-  return {
-    async publish(channel: string, { buffer, byteOffset, byteLength }: Bytes) {
-      await publisher.publish(channel, Buffer.from(buffer, byteOffset, byteLength));
-    },
-    close,
-  };
-}
-
-/**
- * Describes why a connection was lost. A TypeError from the client library means that Redis refused the
- * connection.
- */
-function whyLost(error: unknown): string {
-  return error instanceof TypeError
-    ? "Redis refused the connection: it is in protected mode or has too many clients"
-    : reasonOf(error);
 }

@@ -6,6 +6,9 @@
  * and the others introduce themselves in return. A node that receives a packet from an unknown address asks
  * for an introduction. Introductions are encrypted with a key of the cluster, so outsiders can neither read
  * nor forge them. The header of a packet names its sender, but only the links verify this.
+ *
+ * On a Redis database other than 0, nodes use channels and keys that are derived with its number. They also keep the
+ * common channels, but only for nodes of releases that ignore databases.
  */
 import { type Bytes, concatBytes, equalBytes } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
@@ -31,6 +34,7 @@ import {
 import { BrokerPeers } from "./peers.ts";
 import { PersistentConnection, type SendFailure } from "./persistent_connection.ts";
 import { RateLimitByKey } from "./rate_limit.ts";
+import { Strangers } from "./strangers.ts";
 
 /**
  * The maximum number of introductions (messages in which other nodes announce themselves) that a node
@@ -66,7 +70,9 @@ export type BrokerDrop =
   /** An introduction that was dropped unread, because the node had reached `DECRYPTIONS_PER_SECOND_MAX`. */
   | "flood"
   /** A message from another process that uses this node's nodeId. */
-  | "own-id";
+  | "own-id"
+  /** A message from a node that uses another database of Redis. */
+  | "other-database";
 
 export interface BrokerOptions {
   /** Nodes find only nodes with the same `clusterName` and `secret`. */
@@ -92,6 +98,8 @@ export interface Brokers {
 
 /** Values that the transport derives from a secret when it starts. */
 interface Identity {
+  /** Whether these values are derived with the number of the database. Never true for database 0. */
+  readonly isInDatabase: boolean;
   readonly keys: BrokerKeys;
   readonly address: Bytes;
   readonly ownChannel: string;
@@ -115,6 +123,7 @@ export class BrokerTransport implements ClusterTransport {
   readonly #options: BrokerOptions;
   readonly #context: TransportContext;
   readonly #instance: Bytes;
+  readonly #database: number;
   readonly #peers = new BrokerPeers();
   readonly #dropped: Record<BrokerDrop, number> = {
     "disconnected": 0,
@@ -127,21 +136,25 @@ export class BrokerTransport implements ClusterTransport {
     "forged": 0,
     "flood": 0,
     "own-id": 0,
+    "other-database": 0,
   };
   readonly #answerLimit = new RateLimitByKey(ANSWERED_PER_SECOND_MAX, ANSWERS_EACH_MAX);
   readonly #decryptionLimit = new RateLimitByKey(1, DECRYPTIONS_PER_SECOND_MAX);
   /** By sender: resolves when the sender's latest introduction has been decrypted and handled. */
   readonly #introducing = new Map<string, Promise<void>>();
   /**
-   * The last broadcast packet and its encrypted form. If the link layer broadcasts the same packet again, the
-   * encrypted form is reused.
+   * The last broadcast packet and its encrypted form for each of `#speakers`. If the link layer broadcasts the same
+   * packet again, the encrypted forms are reused.
    */
-  #lastBroadcast: { readonly packet: Bytes; readonly message: Promise<Bytes> } | undefined;
+  #lastBroadcast: { readonly packet: Bytes; readonly messages: Promise<readonly Bytes[]> } | undefined;
   /**
-   * This node's keys, address and broker channels: one set for each secret that the node accepts. Empty until
-   * the node starts.
+   * This node's keys, address and broker channels: one set for each secret that the node accepts, and on a database
+   * other than 0 a second one for each. Empty until the node starts.
    */
   #identities: readonly Identity[] = [];
+  /** The identities for outgoing messages: the common one of the first secret, and that of the database, if any. */
+  #speakers: readonly Identity[] = [];
+  #strangers: Strangers | undefined;
   #carrying: PersistentConnection | undefined;
   /** The connection for the discovery channel. With a single broker, the same object as `#carrying`. */
   #discovering: PersistentConnection | undefined;
@@ -172,6 +185,7 @@ export class BrokerTransport implements ClusterTransport {
     this.#brokers = brokers;
     this.#options = options;
     this.#context = context;
+    this.#database = brokers.discovers.database ?? 0;
     this.#instance = context.random.bytes(INSTANCE_BYTES);
   }
 
@@ -187,19 +201,34 @@ export class BrokerTransport implements ClusterTransport {
     // `load()` rejects when an npm package is missing. Later failures to connect are only logged, and
     // retried.
     await Promise.all([discovers.load(), carries.load()]);
-    const identities = await Promise.all(secretsOf(this.#options.secret).map((each) => this.#derive(each)));
+    const secrets = secretsOf(this.#options.secret);
+    const families = await Promise.all(
+      (this.#database === 0 ? [false] : [false, true]).map((isInDatabase) =>
+        Promise.all(secrets.map((secret) => this.#derive(secret, isInDatabase)))
+      ),
+    );
+    const strangers = this.#strangers = await Strangers.derive(
+      this.#options.clusterName,
+      secrets,
+      this.#context,
+    );
     if (!this.#runs) return;
-    const identity = identities[0] as Identity;
-    this.#identities = identities;
+    const identities = this.#identities = families.flat();
+    this.#speakers = families.map(([first]) => first as Identity);
     this.#sink = sink;
     const ownChannels = identities.map(({ ownChannel }) => ownChannel);
-    const discoveryChannels = identities.map(({ discoveryChannel }) => discoveryChannel);
+    const discoveryChannels = [
+      ...identities.map(({ discoveryChannel }) => discoveryChannel),
+      strangers.lobby,
+    ];
     if (discovers === carries) {
-      const channels = [...ownChannels, ...discoveryChannels];
-      this.#carrying = this.#discovering = this.#connectionTo(carries, channels, identity);
+      this.#carrying = this.#discovering = this.#connectionTo(carries, [
+        ...ownChannels,
+        ...discoveryChannels,
+      ]);
     } else {
-      this.#carrying = this.#connectionTo(carries, ownChannels, identity);
-      this.#discovering = this.#connectionTo(discovers, discoveryChannels, identity);
+      this.#carrying = this.#connectionTo(carries, ownChannels);
+      this.#discovering = this.#connectionTo(discovers, discoveryChannels);
     }
     for (const connection of this.#connections) connection.start();
   }
@@ -216,28 +245,37 @@ export class BrokerTransport implements ClusterTransport {
 
   send(nodeId: string, packet: Bytes): void {
     checkPacketSize(packet, this.packetBytesMax, nodeId);
-    const identity = this.#identity;
-    if (identity === undefined || !this.#runs) return;
+    if (this.#speakers.length === 0 || !this.#runs) return;
     const channel = this.#peers.channelOf(nodeId);
     if (channel === undefined) return this.#drop("unknown-peer");
-    this.#carrying?.publish(channel, concatBytes(identity.packetHeader, packet));
+    const { packetHeader } = this.#speaker(this.#peers.isInDatabase(nodeId));
+    this.#carrying?.publish(channel, concatBytes(packetHeader, packet));
   }
 
   broadcast(packet: Bytes): void {
     checkPacketSize(packet, this.packetBytesMax);
-    const identity = this.#identity;
-    if (identity === undefined || !this.#runs) return;
+    const speakers = this.#speakers;
+    if (speakers.length === 0 || !this.#runs) return;
     if (this.#lastBroadcast === undefined || !equalBytes(this.#lastBroadcast.packet, packet)) {
-      const message = this.#introduction(identity.keys, identity.address, { packet });
-      this.#lastBroadcast = { packet, message };
+      const messages = Promise.all(
+        speakers.map(({ keys, address }) => this.#introduction(keys, address, { packet })),
+      );
+      this.#lastBroadcast = { packet, messages };
     }
-    void this.#lastBroadcast.message.then((message) => {
-      if (this.#sink !== undefined) this.#discovering?.publish(identity.discoveryChannel, message);
+    void this.#lastBroadcast.messages.then((messages) => {
+      if (this.#sink === undefined) return;
+      for (const [index, { discoveryChannel }] of speakers.entries()) {
+        this.#discovering?.publish(discoveryChannel, messages[index] as Bytes);
+      }
     });
   }
 
   get isDiscovering(): boolean {
     return this.#context.clock.now() < this.#discoveredAt;
+  }
+
+  get refusal(): string | undefined {
+    return this.#carrying?.refusal ?? this.#discovering?.refusal;
   }
 
   /** Returns the bytes queued for `nodeId` and not yet accepted by the broker, including message headers. */
@@ -262,9 +300,9 @@ export class BrokerTransport implements ClusterTransport {
     await this.stop();
   }
 
-  /** The identity used for outgoing messages. */
-  get #identity(): Identity | undefined {
-    return this.#identities[0];
+  /** Returns the identity for outgoing messages on the channels of the database, or on the common ones. */
+  #speaker(isInDatabase: boolean): Identity {
+    return this.#speakers[isInDatabase ? 1 : 0] as Identity;
   }
 
   get #runs(): boolean {
@@ -275,22 +313,28 @@ export class BrokerTransport implements ClusterTransport {
     return new Set([this.#carrying, this.#discovering].filter((connection) => connection !== undefined));
   }
 
-  #connectionTo(broker: Broker, channels: readonly string[], identity: Identity): PersistentConnection {
+  #connectionTo(broker: Broker, channels: readonly string[]): PersistentConnection {
     return new PersistentConnection({
       broker,
       channels,
+      ownChannels: channels.filter((channel) => this.#isOwn(channel)),
       context: this.#context,
-      echo: headerOf(KIND.echo, identity.address),
-      opened: () => this.#introduceSelf(identity),
-      message: (channel, message) => this.#onMessage(identity, channel, message),
+      echo: headerOf(KIND.echo, this.#speaker(false).address),
+      opened: () => this.#introduceSelf(),
+      message: (channel, message) => this.#onMessage(channel, message),
       dropped: (why) => this.#drop(why),
     });
   }
 
-  async #derive(secret: string): Promise<Identity> {
-    const keys = await BrokerKeys.derive(this.#options.clusterName, secret);
+  async #derive(secret: string, isInDatabase: boolean): Promise<Identity> {
+    const { clusterName } = this.#options;
+    const keys = await BrokerKeys.derive(
+      isInDatabase ? `${clusterName}\0${this.#database}` : clusterName,
+      secret,
+    );
     const address = await keys.addressOf(this.#context.nodeId);
     return {
+      isInDatabase,
       keys,
       address,
       ownChannel: channelOf(address),
@@ -304,35 +348,51 @@ export class BrokerTransport implements ClusterTransport {
 
   #introduction(keys: BrokerKeys, address: Bytes, fields: Partial<Introduction>): Promise<Bytes> {
     const { nodeId, random } = this.#context;
-    const plain = { nodeId, instance: this.#instance, asks: false, hasDiscovered: false };
+    const plain = {
+      nodeId,
+      instance: this.#instance,
+      database: this.#database,
+      asks: false,
+      hasDiscovered: false,
+    };
     return keys.encryptIntroduction(address, { ...plain, ...fields }, random);
   }
 
-  #introduceSelf({ discoveryChannel, question, answer }: Identity): void {
+  #introduceSelf(): void {
     if (this.#sink === undefined) return;
     // Waits until all brokers are connected. Otherwise, this node could miss the peers' answers.
     if (![...this.#connections].every(({ isOpen }) => isOpen)) return;
     // Asks the other nodes to introduce themselves only if this node knows none of them. After a reconnect,
     // it usually knows them already.
-    this.#discovering?.publish(discoveryChannel, this.#peers.size === 0 ? question : answer);
+    for (const { discoveryChannel, question, answer } of this.#speakers) {
+      this.#discovering?.publish(discoveryChannel, this.#peers.size === 0 ? question : answer);
+    }
     if (this.#introducedAt !== undefined) return;
+    this.#publishInLobby(this.#strangers?.knock);
     this.#introducedAt = this.#context.clock.now();
     this.#discoveredAt = this.#introducedAt + DISCOVERY_MS_MAX;
   }
 
-  #onMessage(identity: Identity, channel: string, message: Uint8Array): void {
+  #onMessage(channel: string, message: Uint8Array): void {
     if (message.byteLength > this.packetBytesMax + MESSAGE_OVERHEAD_BYTES_MAX) return this.#drop("too-large");
     if (message.byteLength < HEADER_BYTES) return this.#drop("malformed");
     const sender = channelOf(message.subarray(1, 1 + ADDRESS_BYTES));
     switch (message[0]) {
       case KIND.echo:
         return;
-      case KIND.packet:
-        if (!this.#isOwn(channel)) return this.#drop("malformed");
-        return this.#onPacket(identity, sender, new Uint8Array(message.subarray(HEADER_BYTES)));
+      case KIND.knock:
+      case KIND.knockAnswer:
+        if (channel !== this.#strangers?.lobby) return this.#drop("malformed");
+        return this.#publishInLobby(this.#strangers.heard(message));
+      case KIND.packet: {
+        const addressee = this.#identities.find(({ ownChannel }) => ownChannel === channel);
+        if (addressee === undefined) return this.#drop("malformed");
+        const packet = new Uint8Array(message.subarray(HEADER_BYTES));
+        return this.#onPacket(this.#speaker(addressee.isInDatabase), sender, packet);
+      }
       case KIND.introduction: {
         if (!this.#decryptionLimit.allows("", this.#context.clock.now())) return this.#drop("flood");
-        const handled = this.#onIntroduction(identity, sender, new Uint8Array(message)).then(() => {
+        const handled = this.#onIntroduction(sender, new Uint8Array(message)).then(() => {
           if (this.#introducing.get(sender) === handled) this.#introducing.delete(sender);
         });
         return void this.#introducing.set(sender, handled);
@@ -345,13 +405,14 @@ export class BrokerTransport implements ClusterTransport {
   #onPacket(identity: Identity, sender: string, packet: Bytes, mayWait = true): void {
     if (this.#sink === undefined) return;
     const from = this.#peers.nodeAt(sender);
-    if (from !== undefined) return this.#sink.packet(from, packet);
+    if (typeof from === "string") return this.#sink.packet(from, packet);
     // A packet must not overtake its sender's introduction. It waits only once, so that forged introductions
     // cannot make packets pile up.
     const introduced = mayWait ? this.#introducing.get(sender) : undefined;
     if (introduced !== undefined) {
       return void introduced.then(() => this.#onPacket(identity, sender, packet, false));
     }
+    if (from === null) return this.#drop("other-database");
     if (this.#isOwn(sender)) return this.#drop("own-id");
     this.#drop("unknown-sender");
     if (this.#answerLimit.allows(sender, this.#context.clock.now())) {
@@ -359,17 +420,19 @@ export class BrokerTransport implements ClusterTransport {
     }
   }
 
-  async #onIntroduction(identity: Identity, sender: string, message: Bytes): Promise<void> {
-    const introduction = await this.#decrypted(message);
+  async #onIntroduction(sender: string, message: Bytes): Promise<void> {
+    const decrypted = await this.#decrypted(message);
     if (this.#sink === undefined) return;
-    if (introduction === undefined) return this.#drop("forged");
+    if (decrypted === undefined) return this.#drop("forged");
+    const { introduction, identity } = decrypted;
+    if (!identity.isInDatabase && !this.#sharesCommonChannels(sender, introduction)) return;
     if (this.#isOwn(sender)) return this.#onOwnIntroduction(introduction);
     const { nodeId, asks, hasDiscovered, packet } = introduction;
     if (hasDiscovered && this.#introducedAt !== undefined) {
       const now = this.#context.clock.now();
       this.#discoveredAt = Math.min(this.#discoveredAt, 2 * now - this.#introducedAt + DISCOVERY_MS_MORE);
     }
-    this.#peers.introduce(nodeId, sender);
+    this.#peers.introduce(nodeId, sender, identity.isInDatabase);
     this.#sink.peerSeen(nodeId);
     if (asks && this.#answerLimit.allows(sender, this.#context.clock.now())) {
       this.#carrying?.publish(sender, this.isDiscovering ? identity.answer : identity.finalAnswer);
@@ -377,12 +440,30 @@ export class BrokerTransport implements ClusterTransport {
     if (packet !== undefined) this.#sink.packet(nodeId, packet);
   }
 
-  async #decrypted(message: Bytes): Promise<Introduction | undefined> {
-    for (const { keys } of this.#identities) {
+  /** Whether this node talks to the sender of `introduction` on the common channels, where the introduction came. */
+  #sharesCommonChannels(sender: string, { nodeId, database }: Introduction): boolean {
+    if (database === undefined || (database === 0 && this.#database === 0)) return true;
+    // On database 0, a real peer may have the same nodeId as the sender, and so the same address.
+    if (this.#database !== 0) this.#peers.ignore(sender);
+    if (database === this.#database) return false;
+    this.#drop("other-database");
+    this.#strangers?.usesDatabase(nodeId, database, this.#database);
+    return false;
+  }
+
+  /** Returns the introduction in `message`, and the identity with which to answer it. */
+  async #decrypted(message: Bytes): Promise<{ introduction: Introduction; identity: Identity } | undefined> {
+    for (const { keys, isInDatabase } of this.#identities) {
       const introduction = await keys.decryptIntroduction(message);
-      if (introduction !== undefined) return introduction;
+      if (introduction !== undefined) return { introduction, identity: this.#speaker(isInDatabase) };
     }
     return undefined;
+  }
+
+  #publishInLobby(message: Bytes | undefined): void {
+    if (message !== undefined && this.#strangers !== undefined) {
+      this.#discovering?.publish(this.#strangers.lobby, message);
+    }
   }
 
   #isOwn(channel: string): boolean {

@@ -1,14 +1,27 @@
 /**
  * Witness records in Redis. The keys are hashed and the values are numbers, so the names of nodes are not
  * visible in Redis.
+ *
+ * A value is `run content`. The run names the Redis process in which the record was created (lib/redis_run.ts). If
+ * another process answers, Redis has restarted or failed over, and may have lost recent writes. The record then counts
+ * as lost. The formats:
+ * - 0: the run is a `run_id`, the content lacks its fifth number, and the key is derived with the cluster's secret.
+ *   The first read turns such a record into format 1.
+ * - 1: the run is a `run_id`. Written wherever Redis tells its `run_id`, so that older nodes can share the record.
+ * - 2: the run is `v2:` and the hash of a marker script.
  */
+import type { BrokerTls } from "../../lib/broker_tls.ts";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { derivedNameKey } from "../../lib/derived_bits.ts";
-import { awaitDns } from "../../lib/dns.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { CONNECT_MS_MAX, loadRedis, type RedisModule, singleUseSocket } from "../../lib/redis.ts";
+import { type Random, systemRandom } from "../../lib/random.ts";
+import { CONNECT_MS_MAX, type RedisClient, redisRemedy } from "../../lib/redis.ts";
+import { type RedisConnection, RedisConnector } from "../../lib/redis_connector.ts";
+import { currentRun, isCurrentRun } from "../../lib/redis_run.ts";
+import { parseRedisUrl } from "../../lib/redis_url.ts";
+import { type Secret, secretsOf } from "../../lib/secret.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Records } from "./records.ts";
 
@@ -20,39 +33,51 @@ const RECONNECT_MS_MAX = 2_000;
 const QUIET_MS = 60_000;
 const NAME_BYTES = 16;
 
-/**
- * Each record starts with the `run_id` that Redis had when the record was created. If Redis now has another
- * `run_id`, it has restarted or failed over, and may have lost recent writes. The record then counts as lost.
- */
-const RUN = `
-local run = string.match(redis.call('INFO', 'server'), 'run_id:(%w+)')
-if not run then return redis.error_reply('ERR this server does not tell its run_id') end
-`;
-const CREATE = `${RUN}
-return redis.call('SET', KEYS[1], run .. ' ' .. ARGV[1], 'NX') and 1 or 0`;
-const SWAP = `${RUN}
+const VALUE = /^(?<run>\w+|v2:[0-9a-f]{40}) (?<content>\d+( \d+){4})$/;
+const VALUE_OF_FORMAT_0 = /^\w+( \d+){4}$/;
+
+/** Compare-and-set. Returns the value after the call. */
+const SWAP = `
 local value = redis.call('GET', KEYS[1])
-if not value or string.sub(value, 1, #run + 1) ~= run .. ' ' then return false end
-local content = string.sub(value, #run + 2)
-if content ~= ARGV[1] then return content end
-if ARGV[2] ~= content then redis.call('SET', KEYS[1], run .. ' ' .. ARGV[2]) end
+if value ~= ARGV[1] then return value end
+if ARGV[2] ~= value then redis.call('SET', KEYS[1], ARGV[2]) end
 return ARGV[2]`;
-const REMOVE = `return redis.call('DEL', KEYS[1])`;
+/** If the first key has the first value, replaces it by the second key with the second value. The keys may be equal. */
+const MOVE = `
+if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+if KEYS[1] ~= KEYS[2] and redis.call('EXISTS', KEYS[2]) == 1 then return 0 end
+redis.call('SET', KEYS[2], ARGV[2])
+if KEYS[1] ~= KEYS[2] then redis.call('DEL', KEYS[1]) end
+return 1`;
 
 export interface RedisRecordsOptions {
-  /** The URL of Redis, which starts with `redis://` or `rediss://`. */
+  /** The URL of Redis, of a Redis Cluster or of sentinels; see `ClusterOptions.witness`. */
   readonly url: string;
+  readonly redisTls?: BrokerTls | undefined;
   readonly clusterName: string;
+  /** Only needed to find records of format 0. */
+  readonly secret?: Secret | undefined;
   readonly clock: Clock;
+  readonly random?: Random;
   readonly logger: Logger;
 }
 
-type Client = ReturnType<RedisModule["createClient"]>;
+/** Where a record is stored, and in which run of Redis it was created. */
+interface Place {
+  readonly key: string;
+  readonly run: string;
+}
 
 export class RedisRecords implements Records {
   readonly #options: RedisRecordsOptions;
-  readonly #nameKey: Promise<CryptoKey>;
-  #client: Client | undefined;
+  readonly #connector: RedisConnector;
+  /** The keys from which the names of records are derived: those of format 0, and last the current one. */
+  readonly #nameKeys: Promise<readonly CryptoKey[]>;
+  /** The places of the valid records that this node has read, by `clusterId` and `raftId`. */
+  readonly #places = new Map<string, Place>();
+  /** The run in which this node last tried to create a record. */
+  #lastRun: string | undefined;
+  #connection: RedisConnection | undefined;
   /** Aborts the current connection, or the attempt to open it. */
   #attempt = new AbortController();
   /** Starts the next attempt, or ends the current one if it takes too long. */
@@ -62,33 +87,76 @@ export class RedisRecords implements Records {
   #quietUntil = -Infinity;
   #closed = false;
 
-  /** Connects at once, and again whenever the connection is lost. */
+  /** Connects at once, and again whenever the connection is lost. Throws `invalid-option` for an invalid URL. */
   constructor(options: RedisRecordsOptions) {
+    const { url, redisTls, clusterName, secret, clock } = options;
     this.#options = options;
-    // The names of the Redis keys are derived without the cluster's secret, so that nodes still find the
-    // records after the secret is rotated.
-    this.#nameKey = derivedNameKey(options.clusterName, "", "names of records");
-    this.#nameKey.catch(() => {});
+    this.#connector = new RedisConnector(parseRedisUrl(url, "witness"), redisTls, clock);
+    // The current names are derived without the cluster's secret, so that nodes still find the records after the
+    // secret is rotated.
+    const secrets = [...new Set([...secretsOf(secret), ""])];
+    this.#nameKeys = Promise.all(
+      secrets.map((each) => derivedNameKey(clusterName, each, "names of records")),
+    );
+    this.#nameKeys.catch(() => {});
     this.#open();
   }
 
   async create(clusterId: string, raftId: RaftId, content: string): Promise<boolean> {
-    return await this.#run(CREATE, clusterId, raftId, [content]) === 1;
+    const key = (await this.#keysOf(clusterId, raftId)).at(-1) as string;
+    return await this.#run(key, async (client, { version }) => {
+      const run = this.#lastRun = await currentRun(
+        client,
+        version,
+        this.#options.random ?? systemRandom,
+        this.#lastRun,
+      );
+      return await client.sendCommand(["SET", key, `${run} ${content}`, "NX"]) !== null;
+    });
   }
 
   async swap(clusterId: string, raftId: RaftId, expected: string, next: string): Promise<string | undefined> {
-    const found = await this.#run(SWAP, clusterId, raftId, [expected, next]);
-    return typeof found === "string" ? found : undefined;
+    const name = `${clusterId} ${raftId}`;
+    if (!this.#places.has(name)) await this.read(clusterId, raftId);
+    const place = this.#places.get(name);
+    if (place === undefined) return undefined;
+    const { key, run } = place;
+    // The run is checked after the change. A run never comes back, so the change was made in this run, too.
+    const [value, isCurrent] = await this.#run(key, (client) =>
+      Promise.all([
+        client.eval(SWAP, { keys: [key], arguments: [`${run} ${expected}`, `${run} ${next}`] }),
+        isCurrentRun(client, run),
+      ]));
+    const found = this.#parsed(key, value);
+    if (isCurrent && found?.run === run) return found.content;
+    this.#places.delete(name);
+    return undefined;
   }
 
   async read(clusterId: string, raftId: RaftId): Promise<string | undefined> {
-    // `swap()` changes a record only if its content is `expected`. No record has the content "", so this call
-    // changes nothing and returns the current content.
-    return await this.swap(clusterId, raftId, "", "");
+    const name = `${clusterId} ${raftId}`;
+    const keys = await this.#keysOf(clusterId, raftId);
+    // The current key comes last, because the other node may move the record there at any time.
+    for (const key of keys) {
+      const value = await this.#migrated(key, keys.at(-1) as string);
+      if (value === null) continue;
+      const found = this.#parsed(key, value);
+      if (found === undefined || !await this.#run(key, (client) => isCurrentRun(client, found.run))) break;
+      this.#places.set(name, { key, run: found.run });
+      return found.content;
+    }
+    this.#places.delete(name);
+    return undefined;
   }
 
   async remove(clusterId: string, raftId: RaftId): Promise<void> {
-    await this.#run(REMOVE, clusterId, raftId, []);
+    this.#places.delete(`${clusterId} ${raftId}`);
+    for (const key of await this.#keysOf(clusterId, raftId)) {
+      await this.#run(key, async (client) => {
+        const value = await client.get(key) ?? "";
+        if (VALUE.test(value) || VALUE_OF_FORMAT_0.test(value)) await client.del(key);
+      });
+    }
   }
 
   close(): void {
@@ -96,20 +164,56 @@ export class RedisRecords implements Records {
     this.#drop();
   }
 
-  async #run(script: string, clusterId: string, raftId: RaftId, args: string[]): Promise<unknown> {
-    const { clock } = this.#options;
-    const key = await this.#keyOf(clusterId, raftId);
-    const client = this.#client;
-    if (client === undefined || !client.isReady) {
+  /**
+   * Returns the value of `key`. A record of format 0 is first converted and moved to `currentKey`. That is one atomic
+   * step, so no crash leaves two records that could both vote. In a Redis Cluster the record keeps its key, because
+   * no step there can change keys of two slots.
+   */
+  #migrated(key: string, currentKey: string): Promise<string | null> {
+    return this.#run(key, async (client, { shards }) => {
+      const keys = [key, shards === undefined ? currentKey : key];
+      const value = await client.get(key);
+      if (value === null || !VALUE_OF_FORMAT_0.test(value)) return value;
+      // As in a new record, `dataNodes` is 0 until the first change.
+      await client.eval(MOVE, { keys, arguments: [value, `${value} 0`] });
+      const after = await client.get(key);
+      if (after === null || !VALUE_OF_FORMAT_0.test(after)) return after;
+      throw new FlotillaError(
+        "storage-failed",
+        "cannot migrate the witness's record: an old node still changes it",
+      );
+    });
+  }
+
+  /** Splits a value into its run and its content. Returns undefined for no value, and for an unknown format. */
+  #parsed(key: string, value: unknown): { readonly run: string; readonly content: string } | undefined {
+    if (typeof value !== "string") return undefined;
+    const { run, content } = VALUE.exec(value)?.groups ?? {};
+    if (run !== undefined && content !== undefined) return { run, content };
+    this.#options.logger.warn(
+      "the witness's record in Redis has an unknown format and is left untouched: if a newer release wrote it, " +
+        "upgrade this node",
+      { key },
+    );
+    return undefined;
+  }
+
+  /** Calls `work` with a client of the server that has `key`, and limits how long it takes. */
+  async #run<Result>(
+    key: string,
+    work: (client: RedisClient, connection: RedisConnection) => Promise<Result>,
+  ): Promise<Result> {
+    const connection = this.#connection;
+    if (connection === undefined) {
       throw new FlotillaError(
         "not-running",
         "cannot access the witness's record: Redis is not connected",
       );
     }
     const { promise: late, reject } = Promise.withResolvers<never>();
-    const timer = clock.timer(COMMAND_MS_MAX, () => {
+    const timer = this.#options.clock.timer(COMMAND_MS_MAX, () => {
       // The connection may be broken.
-      if (client === this.#client) this.#reconnect();
+      if (connection === this.#connection) this.#reconnect();
       reject(
         new FlotillaError(
           "timeout",
@@ -118,7 +222,7 @@ export class RedisRecords implements Records {
       );
     });
     try {
-      return await Promise.race([client.eval(script, { keys: [key], arguments: args }), late]);
+      return await Promise.race([late, connection.run(key, (client) => work(client, connection))]);
     } catch (thrown) {
       this.#complain(thrown);
       throw thrown;
@@ -128,41 +232,22 @@ export class RedisRecords implements Records {
   }
 
   #open(): void {
+    const { clock, logger } = this.#options;
     const { signal } = this.#attempt = new AbortController();
     const fail = (thrown: unknown): void => {
       if (signal.aborted) return;
       this.#complain(thrown);
       this.#reconnect();
     };
-    this.#timer = this.#options.clock.timer(
-      CONNECT_MS_MAX,
-      () => fail(`no answer within ${CONNECT_MS_MAX} ms`),
-    );
-    this.#connect(signal, fail).catch(fail);
-  }
-
-  async #connect(signal: AbortSignal, lost: (thrown: unknown) => void): Promise<void> {
-    const { url, logger } = this.#options;
-    const { createClient } = await loadRedis();
-    await awaitDns(new URL(url).hostname, signal);
-    const socket = await singleUseSocket(url, signal);
-    signal.throwIfAborted();
-    this.#client = createClient({
-      url,
-      socket,
-      // Commands fail at once while Redis cannot be reached. They need no queue, because Raft sends its
-      // messages again.
-      disableOfflineQueue: true,
-      // After a maintenance notice of Redis Cloud, node-redis would open a second connection with the same `socket`.
-      // If that failed, an unhandled rejection would end the process.
-      maintNotifications: "disabled",
-    }) as Client;
-    await this.#client.on("error", lost).connect();
-    signal.throwIfAborted();
-    this.#timer?.cancel();
-    this.#reconnectMs = RECONNECT_MS_MIN;
-    this.#quietUntil = -Infinity;
-    logger.info("connected to the Redis server used as witness", {});
+    this.#timer = clock.timer(CONNECT_MS_MAX, () => fail(`no answer within ${CONNECT_MS_MAX} ms`));
+    this.#connector.connect(1, fail, signal).then((connection) => {
+      if (signal.aborted) return;
+      this.#connection = connection;
+      this.#timer?.cancel();
+      this.#reconnectMs = RECONNECT_MS_MIN;
+      this.#quietUntil = -Infinity;
+      logger.info("connected to the Redis server used as witness", {});
+    }, fail);
   }
 
   #reconnect(): void {
@@ -174,13 +259,7 @@ export class RedisRecords implements Records {
   #drop(): void {
     this.#timer?.cancel();
     this.#attempt.abort();
-    const client = this.#client;
-    this.#client = undefined;
-    try {
-      client?.destroy();
-    } catch {
-      // `destroy()` throws if the client was already closed.
-    }
+    this.#connection = undefined;
   }
 
   #complain(thrown: unknown): void {
@@ -188,12 +267,17 @@ export class RedisRecords implements Records {
     const now = this.#options.clock.now();
     if (this.#closed || now < this.#quietUntil) return;
     this.#quietUntil = now + QUIET_MS;
-    this.#options.logger.warn("cannot access the Redis server used as witness", { reason });
+    const remedy = redisRemedy(reason, "witness");
+    const fields = remedy === undefined ? { reason } : { reason, remedy };
+    this.#options.logger.warn("cannot access the Redis server used as witness", fields);
   }
 
-  async #keyOf(clusterId: string, raftId: RaftId): Promise<string> {
+  /** Returns the keys under which the record may be stored, in the order of `#nameKeys`. */
+  async #keysOf(clusterId: string, raftId: RaftId): Promise<string[]> {
     const name = utf8(`${clusterId} ${raftId}`);
-    const digest = await crypto.subtle.sign("HMAC", await this.#nameKey, name);
-    return `flotilla:${hex(new Uint8Array(digest, 0, NAME_BYTES))}`;
+    const digests = await Promise.all(
+      (await this.#nameKeys).map((key) => crypto.subtle.sign("HMAC", key, name)),
+    );
+    return digests.map((digest) => `flotilla:${hex(new Uint8Array(digest, 0, NAME_BYTES))}`);
   }
 }

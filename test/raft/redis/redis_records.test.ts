@@ -55,12 +55,12 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     "a witness record in Redis is created once, and changed only by compare-and-swap",
     async () => {
       const records = recordsAt(redis.url);
-      expect(await insist(() => records.create(CLUSTER, 1, "1 0 0 0"))).toBe(true);
-      expect(await records.create(CLUSTER, 1, "9 9 9 9")).toBe(false);
-      expect(await records.read(CLUSTER, 1)).toBe("1 0 0 0");
-      expect(await records.swap(CLUSTER, 1, "1 0 0 0", "2 7 1 1")).toBe("2 7 1 1");
-      expect(await records.swap(CLUSTER, 1, "1 0 0 0", "3 8 1 1")).toBe("2 7 1 1");
-      expect(await records.swap(CLUSTER, 1, "2 7 1 1", "2 7 1 1")).toBe("2 7 1 1");
+      expect(await insist(() => records.create(CLUSTER, 1, "1 0 0 0 2"))).toBe(true);
+      expect(await records.create(CLUSTER, 1, "9 9 9 9 2")).toBe(false);
+      expect(await records.read(CLUSTER, 1)).toBe("1 0 0 0 2");
+      expect(await records.swap(CLUSTER, 1, "1 0 0 0 2", "2 7 1 1 2")).toBe("2 7 1 1 2");
+      expect(await records.swap(CLUSTER, 1, "1 0 0 0 2", "3 8 1 1 2")).toBe("2 7 1 1 2");
+      expect(await records.swap(CLUSTER, 1, "2 7 1 1 2", "2 7 1 1 2")).toBe("2 7 1 1 2");
       expect(await records.read(CLUSTER, 2)).toBeUndefined();
       records.close();
       const refused = await records.read(CLUSTER, 1).then(() => "answered", (error) => error.code);
@@ -74,11 +74,11 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     async () => {
       const [one, two] = [recordsAt(redis.url), recordsAt(redis.url)];
       await insist(() => two.read(CLUSTER, 3));
-      await insist(() => one.create(CLUSTER, 3, "0 0 0 0"));
-      let known = "0 0 0 0";
+      await insist(() => one.create(CLUSTER, 3, "0 0 0 0 2"));
+      let known = "0 0 0 0 2";
       for (let term = 1; term <= 200; term++) {
         const found = await Promise.all(
-          [one, two].map((records, index) => records.swap(CLUSTER, 3, known, `${term} ${index + 1} 0 0`)),
+          [one, two].map((records, index) => records.swap(CLUSTER, 3, known, `${term} ${index + 1} 0 0 2`)),
         );
         expect(found[0]).toBe(found[1] as string);
         known = found[0] as string;
@@ -94,7 +94,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     async () => {
       const [one, two] = [recordsAt(redis.url, "one"), recordsAt(redis.url, "two")];
       await insist(() => two.read(CLUSTER, 4));
-      await insist(() => one.create(CLUSTER, 4, "1 0 0 0"));
+      await insist(() => one.create(CLUSTER, 4, "1 0 0 0 2"));
       expect(await two.read(CLUSTER, 4)).toBeUndefined();
       for (const key of await raw(["KEYS", "*"]) as string[]) expect(key).toMatch(/^flotilla:[0-9a-f]{32}$/);
       one.close();
@@ -120,7 +120,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
       await insist(() => records.read(CLUSTER, 10));
       records.close();
       proxy.close();
-      expect([sent.includes("EVAL"), sent.includes("MAINT_NOTIFICATIONS")]).toEqual([true, false]);
+      expect([sent.includes("GET"), sent.includes("MAINT_NOTIFICATIONS")]).toEqual([true, false]);
     },
     START_MS,
   );
@@ -135,7 +135,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
       redis.server.resume();
       try {
         expect(warnings).toEqual([]);
-        expect(await insist(() => records.create(CLUSTER, 11, "1 0 0 0"))).toBe(true);
+        expect(await insist(() => records.create(CLUSTER, 11, "1 0 0 0 2"))).toBe(true);
       } finally {
         records.close();
       }
@@ -151,7 +151,7 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     const counts: number[] = [];
     for (let round = 0; round < 3; round++) {
       await insist(() => records.read(CLUSTER, 9));
-      await records.create(CLUSTER, 9, "1 0 0 0").catch(() => undefined);
+      await records.create(CLUSTER, 9, "1 0 0 0 2").catch(() => undefined);
       counts.push(warnings.length);
       await clock.advance(30_000);
     }
@@ -162,12 +162,12 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
 
   test("changing a deleted or flushed witness record does not create it again", async () => {
     const records = recordsAt(redis.url);
-    await insist(() => records.create(CLUSTER, 5, "1 0 0 0"));
-    await insist(() => records.create(CLUSTER, 6, "1 0 0 0"));
+    await insist(() => records.create(CLUSTER, 5, "1 0 0 0 2"));
+    await insist(() => records.create(CLUSTER, 6, "1 0 0 0 2"));
     await records.remove(CLUSTER, 6);
     expect(await records.read(CLUSTER, 6)).toBeUndefined();
     await raw(["FLUSHALL"]);
-    expect(await records.swap(CLUSTER, 5, "1 0 0 0", "2 0 0 0")).toBeUndefined();
+    expect(await records.swap(CLUSTER, 5, "1 0 0 0 2", "2 0 0 0 2")).toBeUndefined();
     expect(await records.read(CLUSTER, 5)).toBeUndefined();
     records.close();
   }, START_MS);
@@ -176,14 +176,14 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     "a Redis restart invalidates a witness record, even if the record is restored from a dump",
     async () => {
       const records = recordsAt(redis.url);
-      await insist(() => records.create(CLUSTER, 7, "1 0 0 0"));
+      await insist(() => records.create(CLUSTER, 7, "1 0 0 0 2"));
       const [key] = await raw(["KEYS", "*"]) as [string];
       const value = await raw(["GET", key]) as string;
       await redis.server.restart();
       await insist(() => records.read(CLUSTER, 7));
       await raw(["SET", key, value]);
       expect(await records.read(CLUSTER, 7)).toBeUndefined();
-      expect(await records.swap(CLUSTER, 7, "1 0 0 0", "2 0 0 0")).toBeUndefined();
+      expect(await records.swap(CLUSTER, 7, "1 0 0 0 2", "2 0 0 0 2")).toBeUndefined();
       expect(await raw(["GET", key])).toBe(value);
       records.close();
     },
@@ -195,13 +195,13 @@ describe.skipIf(withoutBrokers)("witness records in Redis", () => {
     async () => {
       const warnings: string[] = [];
       const records = recordsAt(redis.url, "test", warnings);
-      await insist(() => records.create(CLUSTER, 8, "1 0 0 0"));
+      await insist(() => records.create(CLUSTER, 8, "1 0 0 0 2"));
       redis.server.pause();
       const late = await records.read(CLUSTER, 8).then(() => "answered", (error) => error.code);
       expect(late).toBe("timeout");
       for (let round = 0; round < 5; round++) await records.read(CLUSTER, 8).catch(() => undefined);
       redis.server.resume();
-      expect(await insist(() => records.read(CLUSTER, 8))).toBe("1 0 0 0");
+      expect(await insist(() => records.read(CLUSTER, 8))).toBe("1 0 0 0 2");
       expect(warnings).toHaveLength(1);
       await redis.server.restart();
       expect(await insist(() => records.read(CLUSTER, 8))).toBeUndefined();

@@ -131,10 +131,10 @@ function attacks(place: Place): void {
       ]
         .filter((text) => forms(text).some((form) => read.includes(form)));
       expect(told).toEqual([]);
-      // Expect three channels: one per node and one for discovery. Their names must reveal nothing.
+      // Expect four channels: one per node, one for discovery, and the lobby. All names must be hashes.
       const channels = [...new Set(published.map(({ channel }) => channel))];
       expect(channels.filter((channel) => !/^flotilla:[0-9a-f]{32}$/.test(channel))).toEqual([]);
-      expect(channels.length).toBe(3);
+      expect(channels.length).toBe(4);
     },
     PATIENCE_MS,
   );
@@ -195,7 +195,8 @@ function attacks(place: Place): void {
       await cluster.more(50);
       expect(cluster.isWhole()).toBe(true);
       const { wrong, other } = await cluster.verdict();
-      const lost = cluster.nodes.flatMap(({ said }) => said.filter((line) => line.includes("the broker")));
+      // Losses are logged with the field `broker`. An altered knock may cause the warning of a stranger.
+      const lost = cluster.nodes.flatMap(({ said }) => said.filter((line) => line.includes('"broker":')));
       expect({ wrong, other, lost }).toEqual({ wrong: [], other: 0, lost: [] });
       expect(stats()).toEqual([0, 0]);
     },

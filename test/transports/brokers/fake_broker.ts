@@ -44,9 +44,11 @@ export class FakeBroker {
     this.#clock = clock;
   }
 
-  broker(): Broker {
+  broker(database = 0): Broker {
     return {
       address: "fake://broker",
+      database,
+      remedyFor: (reason) => reason.includes("password") ? "mend it" : undefined,
       packetBytesMax: 131_072,
       silenceMs: 1_000,
       answerMs: 2_000,
@@ -56,8 +58,8 @@ export class FakeBroker {
   }
 
   /** Returns `Brokers` that use this broker both for discovery and for packets. */
-  brokers(): Brokers {
-    const broker = this.broker();
+  brokers(database = 0): Brokers {
+    const broker = this.broker(database);
     return { name: "fake", discovers: broker, carries: broker };
   }
 

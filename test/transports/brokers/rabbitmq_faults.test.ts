@@ -77,7 +77,7 @@ describe.skipIf(withoutBrokers)("RabbitMQ", () => {
     const buffers: number[] = [];
     const { hostname: host, port } = new URL(rabbitMq.url);
     const openPipe: OpenPipe = async (events, signal) => {
-      const pipe = await openTcpPipe({ host, port: Number(port), tls: false }, events, signal);
+      const pipe = await openTcpPipe({ host, port: Number(port) }, events, signal);
       const send = async (bytes: Uint8Array): Promise<void> => {
         buffers.push(bytes.buffer.byteLength);
         if (beforeSend !== undefined) await beforeSend(bytes);

@@ -3,7 +3,7 @@ import type { Buffer } from "node:buffer";
 import { type AddressInfo, createServer, type Server, Socket } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, test } from "bun:test";
-import { singleUseSocket } from "../../../src/lib/redis.ts";
+import { prepareBrokerTls } from "../../../src/lib/broker_tls_node.ts";
 import { serverNameOf } from "../../../src/lib/tls_node.ts";
 import type { Broker } from "../../../transports/brokers/contract.ts";
 import { rabbitMqBroker } from "../../../transports/brokers/rabbitmq.ts";
@@ -76,8 +76,12 @@ test("a TCP connection that is prepared for Redis has keepalive, so that a firew
   };
   const attempt = new AbortController();
   try {
-    const url = `rediss://127.0.0.1:${(server.address() as AddressInfo).port}`;
-    const options = await singleUseSocket(url, attempt.signal);
+    const options = await prepareBrokerTls(
+      "127.0.0.1",
+      (server.address() as AddressInfo).port,
+      {},
+      attempt.signal,
+    );
     expect("socket" in options && keptAlive.has(options.socket)).toBe("Deno" in globalThis);
   } finally {
     Socket.prototype.setKeepAlive = setKeepAlive;

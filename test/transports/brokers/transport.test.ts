@@ -3,11 +3,12 @@
  * virtual time.
  */
 import { describe, expect, test } from "bun:test";
-import { type Bytes, utf8 } from "../../../src/lib/bytes.ts";
+import { type Bytes, concatBytes, utf8 } from "../../../src/lib/bytes.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { seededRandom } from "../../../src/lib/random.ts";
 import { ClusterLinks } from "../../../src/link/links.ts";
 import type { TransportSink } from "../../../src/transport.ts";
+import { BrokerKeys, channelOf, headerOf, KIND } from "../../../transports/brokers/keys.ts";
 import { BrokerPeers } from "../../../transports/brokers/peers.ts";
 import { BrokerTransport } from "../../../transports/brokers/transport.ts";
 import { transportConformance } from "../../support/conformance.ts";
@@ -46,12 +47,17 @@ class Station implements TransportSink {
   constructor(
     world: { broker: FakeBroker; clock: SimClock },
     nodeId: string,
-    options: { clusterName?: string; secret?: string | undefined; dev?: boolean } = {},
+    options: {
+      clusterName?: string;
+      secret?: string | string[] | undefined;
+      dev?: boolean;
+      database?: number;
+    } = {},
   ) {
     const note = (message: string, fields: object = {}): void =>
       void this.log.push(message + ("reason" in fields ? `: ${fields.reason}` : ""));
     this.transport = new BrokerTransport(
-      world.broker.brokers(),
+      world.broker.brokers(options.database),
       { clusterName: "one", secret: "s", dev: false, ...options },
       {
         nodeId,
@@ -466,5 +472,95 @@ describe("BrokerTransport", () => {
     const { clock, broker, a, b } = await two();
     await Promise.all([a.transport.stop(), b.transport.stop()]);
     expect([broker.open, clock.timers]).toEqual([0, 0]);
+  });
+});
+
+describe("nodes that share a broker", () => {
+  /** Starts a node for each row of a nodeId and options, and lets them find each other. */
+  async function started(...rows: [string, ConstructorParameters<typeof Station>[2]][]) {
+    const clock = newClock(), broker = new FakeBroker(clock);
+    const stations = rows.map(([nodeId, options]) => new Station({ broker, clock }, nodeId, options));
+    for (const station of stations) {
+      await station.transport.start(station);
+      await clock.advance(100);
+    }
+    for (const { transport } of stations) transport.broadcast(utf8("all"));
+    await clock.advance(100);
+    return { clock, broker, stations };
+  }
+  const packetsOf = ({ lines }: Station): string[] => lines.filter((line) => !line.startsWith("seen"));
+
+  test("nodes hear only those on their own database, even with equal nodeIds, and warn once", async () => {
+    const { clock, stations } = await started(
+      ...[0, 1, 2].flatMap((database) => ["a", "b"].map((nodeId) => [nodeId, { database }])),
+    );
+    for (const database of [0, 1, 2]) stations[2 * database].transport.send("b", utf8(`${database}`));
+    await clock.advance(100);
+    expect(stations.map(packetsOf)).toEqual(
+      [0, 1, 2].flatMap((database) => [["b: all"], ["a: all", `a: ${database}`]]),
+    );
+    for (const { log } of stations) {
+      expect(log).toEqual([expect.stringMatching(/another Redis database.*clusterName/)]);
+    }
+  });
+
+  test("a node on database 1 exchanges packets with a node of a release that ignores databases", async () => {
+    const { clock, broker, stations: [a] } = await started(["a", { database: 1 }]);
+    const keys = await BrokerKeys.derive("one", "s");
+    const [old, own] = await Promise.all(["old", "a"].map((nodeId) => keys.addressOf(nodeId)));
+    const introduction = {
+      nodeId: "old",
+      instance: new Uint8Array(4),
+      database: undefined,
+      asks: true,
+      hasDiscovered: false,
+    };
+    broker.publish(
+      await keys.discoveryChannel(),
+      await keys.encryptIntroduction(old, introduction, seededRandom(1)),
+    );
+    broker.publish(channelOf(own), concatBytes(headerOf(KIND.packet, old), utf8("hello")));
+    await clock.advance(100);
+    a.transport.send("old", utf8("welcome"));
+    const [answer, packet] = broker.published.filter(({ channel }) => channel === channelOf(old));
+    expect((await keys.decryptIntroduction(answer.message))?.nodeId).toBe("a");
+    expect(packet.message).toEqual(concatBytes(headerOf(KIND.packet, own), utf8("welcome")));
+    expect([packetsOf(a), a.log]).toEqual([["old: hello"], []]);
+  });
+
+  test("nodes on database 1 hear each other without a warning while their secret is being changed", async () => {
+    const { clock, stations } = await started(["a", { database: 1, secret: ["s", "t"] }], ["b", {
+      database: 1,
+      secret: ["t", "s"],
+    }]);
+    stations[0].transport.send("b", utf8("one"));
+    await clock.advance(100);
+    expect(stations.map((station) => [packetsOf(station), station.log])).toEqual([[["b: all"], []], [[
+      "a: all",
+      "a: one",
+    ], []]]);
+  });
+
+  test("nodes with the same cluster name and another secret warn once, and are not refused", async () => {
+    const { stations } = await started(["a", {}], ["b", { secret: "t" }], ["c", { secret: "u" }], ["d", {
+      clusterName: "two",
+    }]);
+    const warning = expect.stringContaining("another secret");
+    expect(stations.map(({ log }) => log)).toEqual([[warning], [warning], [warning], []]);
+    expect(stations.filter(({ transport }) => transport.refusal !== undefined)).toEqual([]);
+  });
+
+  test("a transport has a refusal while the broker refuses it, but not while the broker works or is away", async () => {
+    const { clock, broker, stations: [{ transport }] } = await started(["a", {}]);
+    const after = async (state: FakeBroker["state"], reason: string, ms: number) => {
+      Object.assign(broker, { state, reason }).cut();
+      await clock.advance(ms);
+      return transport.refusal;
+    };
+    expect(await after("refuses", "nobody is there", 1_000)).toBeUndefined();
+    expect(await after("refuses", "wrong password", 60_000)).toMatch(/fake:.*wrong password.*mend it/);
+    expect(await after("refuses", "nobody is there", 15_000)).toBeUndefined();
+    expect(await after("refuses", "wrong password", 4_000)).toBeDefined();
+    expect(await after("up", "", 4_000)).toBeUndefined();
   });
 });
