@@ -72,6 +72,7 @@ export type { Clock, Timer } from "./src/lib/clock.ts";
 export type { Unsubscribe } from "./src/lib/events.ts";
 export { type LogFields, type Logger, silentLogger } from "./src/lib/logger.ts";
 export type { Random } from "./src/lib/random.ts";
+export type { BrokerTls } from "./src/lib/broker_tls.ts";
 export type { TlsFiles } from "./src/lib/tls_files.ts";
 export type { Socket, SocketEvents } from "./src/lib/socket.ts";
 

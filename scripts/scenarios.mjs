@@ -133,6 +133,8 @@ export const scenarios = {
       "After each of ten consecutive failures of Redis or RabbitMQ the cluster recovers by itself, and it never reports a false outcome. Attackers at the brokers can neither read nor change its messages.",
     files: [
       "test/transports/brokers/redis_faults.test.ts",
+      "test/transports/brokers/redis_cluster_faults.test.ts",
+      "test/transports/brokers/redis_sentinel_faults.test.ts",
       "test/transports/brokers/redis_http_faults.test.ts",
       "test/transports/brokers/rabbitmq_faults.test.ts",
       "test/transports/brokers/hybrid_faults.test.ts",

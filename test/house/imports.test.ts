@@ -178,7 +178,7 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
   { files: /^src\/raft\/(storage|witness)\/sqlite(_\w+)?\.ts$/, because: "storage that uses node:sqlite" },
   { files: /^src\/lib\/dns_node\.ts$/, because: "DNS queries through node:dns" },
   {
-    files: /^src\/lib\/tls_node\.ts$/,
+    files: /^src\/lib\/(broker_)?tls_node\.ts$/,
     because: "reads certificates with node:fs, and connects with node:net",
   },
   { files: /^transports\/brokers\/\w+_tcp\.ts$/, because: "connections to brokers over TCP" },
