@@ -12,6 +12,12 @@ import {
   resolveOptions,
   routerOptionsOf,
 } from "./cluster/options.ts";
+import {
+  raftSlowdown,
+  SLOW_HEARTBEATS,
+  wantsSlowHeartbeats,
+  withSlowHeartbeats,
+} from "./cluster/slow_heartbeats.ts";
 import { Outboxes } from "./connection/outboxes.ts";
 import { Directory } from "./directory/directory.ts";
 import { checkBrokerTlsFiles } from "./lib/broker_tls.ts";
@@ -54,9 +60,12 @@ export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): 
   }
   const address = new OwnAddress(resolved);
   const transport = createTransport({ ...resolved, advertise: () => address.url }, context);
-  const links = new ClusterLinks(transport, linkOptionsOf(resolved), context);
+  const isSlow = wantsSlowHeartbeats(transport, options);
+  const paced = isSlow ? withSlowHeartbeats(resolved, options) : resolved;
+  const links = new ClusterLinks(transport, linkOptionsOf(paced), context);
+  if (isSlow) links.greeting.capabilities.add(SLOW_HEARTBEATS);
   if (isUnnamedWitness) links.greeting.capabilities.add(UNNAMED_WITNESS);
-  const directory = new Directory({ links, ...context, options: resolved });
+  const directory = new Directory({ links, ...context, options: paced });
   const outboxes = new Outboxes(clock, resolved);
   const router = new ClusterRouter({
     links,
@@ -72,7 +81,7 @@ export function createNode(options: ClusterOptions, isUnnamedWitness: boolean): 
     : resolved.witness === nodeId
     ? witnessNode(links, resolved)
     : raftNode(links, transport, resolved, () => mayOverlookNodes && directory.joining);
-  const parts = { links, directory, router, outboxes, raft, options: resolved };
+  const parts = { links, directory, router, outboxes, raft, options: paced };
   const cluster = resolved.guest ? new Guest(parts) : new ClusterManager(parts);
   return servable(cluster, transport, resolved, address);
 }
@@ -106,6 +115,9 @@ export function raftNode(
     openStorage,
     expected: () => expectedNodes(transport, options),
     isDiscovering,
+    slowdown: links.greeting.capabilities.has(SLOW_HEARTBEATS)
+      ? (leaderId) => raftSlowdown(links, leaderId)
+      : undefined,
     witness: isRedisWitness ? () => new RedisRecords({ ...options, url: witness }) : witness,
   });
 }

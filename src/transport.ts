@@ -9,7 +9,7 @@ import type { Logger } from "./lib/logger.ts";
 import type { Random } from "./lib/random.ts";
 import type { Socket, SocketEvents } from "./lib/socket.ts";
 
-/** An optional guarantee that a transport offers beyond the basic contract. */
+/** An optional guarantee or property that a transport has beyond the basic contract. */
 export type TransportFeature =
   /** No packet is lost, duplicated or reordered while a path is open. */
   | "lossless"
@@ -22,7 +22,9 @@ export type TransportFeature =
    * The transport protects all its paths from eavesdropping and tampering, for example with TLS. By default,
    * the link layer does not encrypt packets on a transport with this feature.
    */
-  | "private";
+  | "private"
+  /** Each packet costs money. Nodes then send fewer heartbeats, and take longer to replace a crashed leader. */
+  | "metered";
 
 /**
  * One connection to a peer, for example a WebSocket. The link layer verifies that the peer is the node it

@@ -36,7 +36,10 @@ export interface AudiencesContext {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly options: ChannelsOptions & { readonly clockSkewMaxMs: number };
+  readonly options: ChannelsOptions & {
+    readonly clockSkewMaxMs: number;
+    readonly directoryHeartbeatMs?: number;
+  };
 }
 
 /** The members of one channel that has `presence` enabled. */
@@ -59,7 +62,7 @@ export interface ChannelPresence {
 export class Audiences {
   readonly #directory: Pick<Directory, "localConnection">;
   readonly #clock: Clock;
-  readonly #options: ChannelsOptions;
+  readonly #options: AudiencesContext["options"];
   readonly #patterns: readonly (readonly [(name: string) => boolean, ChannelOptions])[];
   readonly #subscriptionClaims: Claims;
   readonly #subscriptions: Subscriptions;
@@ -172,8 +175,9 @@ export class Audiences {
   }
 
   start(): void {
-    this.#replication.start();
-    this.#memberReplication.start();
+    for (const each of [this.#replication, this.#memberReplication]) {
+      each.start(this.#options.directoryHeartbeatMs);
+    }
   }
 
   stop(): void {

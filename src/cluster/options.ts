@@ -151,7 +151,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    * Milliseconds between two health checks, which find connections whose socket has closed. Default 5,000.
    */
   readonly healthCheckIntervalMs?: number | undefined;
-  /** Milliseconds of silence after which another node is pinged. Default 1,000. */
+  /** Milliseconds of silence after which another node is pinged. Default 1,000; 1,600 with Redis over HTTP. */
   readonly pingIntervalMs?: number | undefined;
   /**
    * Milliseconds of silence after which another node counts as down; at least 3 * `pingIntervalMs`. Default
@@ -259,6 +259,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
   readonly electionTimeoutMs?: number | undefined;
   /**
    * Milliseconds between two heartbeats of the leader; at most a third of `electionTimeoutMs`. Default 100.
+   * With Redis over HTTP, both are 15 times as long while there is a leader, unless you set one of them.
    */
   readonly heartbeatMs?: number | undefined;
   /**

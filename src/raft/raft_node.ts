@@ -66,6 +66,8 @@ export interface RaftNodeContext {
    * `bootstrapExpect`, because one write to that cluster would keep it from joining an existing one. Default: false.
    */
   readonly isDiscovering?: (() => boolean) | undefined;
+  /** Returns the factor by which heartbeats and election timeouts are stretched under this leader. Default: 1. */
+  readonly slowdown?: ((leaderId: string | null) => number) | undefined;
   /**
    * The witness that breaks ties in a two-node cluster. A string is the nodeId of a witness process. A
    * function opens a store, such as Redis, that holds the witness's state. Default: no witness.
@@ -432,6 +434,7 @@ export class RaftNode implements LinkService, RaftPart {
   }
 
   #newPulse({ tickMs, electionTicks }: Ticks): Pulse {
+    let dueTicks = 0;
     return new Pulse({
       clock: this.#context.clock,
       tickMs,
@@ -439,7 +442,8 @@ export class RaftNode implements LinkService, RaftPart {
       tick: (count) => {
         const { active } = this.#membership;
         if (active === undefined) return;
-        for (let tick = 0; tick < count; tick++) active.raw.tick();
+        dueTicks += count / (this.#context.slowdown?.(this.leaderId) ?? 1);
+        for (; dueTicks >= 1; dueTicks--) active.raw.tick();
         this.#work();
       },
       beat: () => this.#beat(),

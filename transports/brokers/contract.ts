@@ -39,6 +39,8 @@ export interface Broker {
    * of different databases apart. Default 0.
    */
   readonly database?: number;
+  /** Whether the broker is billed per message; see the transport feature `metered`. Default false. */
+  readonly isMetered?: boolean;
   /**
    * The maximum packet size, in bytes. The enclosing broker message adds up to `MESSAGE_OVERHEAD_BYTES_MAX`
    * bytes.

@@ -78,6 +78,7 @@ function overHttp([url, ...others]: readonly [URL, ...URL[]]): Broker {
   return {
     ...DEFAULT_LIMITS,
     address: endpoint.origin,
+    isMetered: true,
     // Hosted Redis is billed per command, so the node checks idle subscriptions less often than by
     // default.
     silenceMs: 5_000,

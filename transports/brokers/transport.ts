@@ -117,7 +117,7 @@ interface Identity {
 
 export class BrokerTransport implements ClusterTransport {
   readonly name: string;
-  readonly features: ReadonlySet<TransportFeature> = new Set();
+  readonly features: ReadonlySet<TransportFeature>;
   readonly packetBytesMax: number;
   readonly #brokers: Brokers;
   readonly #options: BrokerOptions;
@@ -181,6 +181,7 @@ export class BrokerTransport implements ClusterTransport {
       );
     }
     this.name = brokers.name;
+    this.features = new Set(brokers.carries.isMetered === true ? ["metered"] : []);
     this.packetBytesMax = Math.min(brokers.discovers.packetBytesMax, brokers.carries.packetBytesMax);
     this.#brokers = brokers;
     this.#options = options;

@@ -23,6 +23,9 @@ import { Invitations, readWelcome, whyRetired } from "./invitations.ts";
 import type { Retirement } from "./steward.ts";
 import { meetings, twinOf } from "./strangers.ts";
 
+/** The smallest change of this node's score that is announced. */
+const SCORE_STEP = 5;
+
 /** How often a coordinator resends its plan: once per this many calls of `beat()`. */
 const REMIND_BEATS = 5;
 /** How long a request to recover the cluster is valid, in ms. It is repeated while it is wanted. */
@@ -85,6 +88,7 @@ export class Membership implements MemberHolder {
   #leaving = false;
   /** Whether this node has seen a leader since it started. */
   #hadLeader = false;
+  #announcedScore = 0;
   /** Why this node has no cluster. */
   #reason = "Raft has not started";
   /** The identity that was last sent to the peers, as JSON. */
@@ -165,9 +169,15 @@ export class Membership implements MemberHolder {
       leaving: this.#leaving,
       nodesToReform: member === undefined ? 0 : host.nodesToReform(member, this.#hadLeader),
       expects: expected(),
-      // The score is rounded, so that small changes are not announced.
-      score: Math.round(host.score() / 5) * 5,
+      score: this.#scoreToAnnounce(),
     };
+  }
+
+  /** Each change of the score is sent to all peers. So small changes are ignored, and so are all that nobody uses. */
+  #scoreToAnnounce(): number {
+    const score = this.#member?.dataVoters.length === 2 ? this.#context.host.score() : this.#announcedScore;
+    if (Math.abs(score - this.#announcedScore) >= SCORE_STEP) this.#announcedScore = score;
+    return this.#announcedScore;
   }
 
   /** Sends this node's identity to a peer that has just connected. */

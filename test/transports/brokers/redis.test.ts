@@ -27,6 +27,7 @@ describe.skipIf(withoutBrokers)("over Redis", () => {
   });
   transportConformance("redis over HTTP", {
     ...promises,
+    features: ["metered"],
     make: () => {
       const url = http.url.replace("//", `//:${encodeURIComponent("T/0=")}@`);
       return Promise.resolve(brokerWorld(onlyOn(redisBroker(url))));
