@@ -1,18 +1,10 @@
 /**
- * Writes the results of a benchmark: all data to `bench/results/NAME.json`, a summary to `bench/RESULTS.md`.
+ * Writes the results of a benchmark: all data to `bench/results/NAME.json`, and a report to `NAME.md` beside it.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { programOf, ROOT, type Runtime } from "../../test/support/runtimes.ts";
-
-const SUMMARY_FILE = `${ROOT}/bench/RESULTS.md`;
-const TITLE = `# Benchmark results
-
-\`npm run bench -- NAME\` writes this file, and all measurements to \`bench/results/NAME.json\`. *Load before* is
-the machine's load average before a run: other work makes results worse. *Aims* are goals that we set for this
-library.
-`;
 
 /** When, where and on which commit a benchmark ran. */
 export interface Provenance {
@@ -61,18 +53,8 @@ export function writeResults(name: string, results: unknown): void {
   writeFileSync(`${ROOT}/bench/results/${name}.json`, `${JSON.stringify(results, null, 2)}\n`);
 }
 
-/**
- * Writes `markdown` to `bench/RESULTS.md` as the section of the benchmark `name`. Replaces the earlier
- * section if there is one.
- */
+/** Writes the report of the benchmark `name`. `npm run check` fails until `bench/RESULTS.md` quotes its new figures. */
 export function writeSection(name: string, markdown: string): void {
-  const before = existsSync(SUMMARY_FILE) ? readFileSync(SUMMARY_FILE, "utf8") : TITLE;
-  const [begin, end] = [`<!-- ${name}: begin -->`, `<!-- ${name}: end -->`];
-  const section = `${begin}\n\n${markdown}\n\n${end}\n`;
-  const [from, to] = [before.indexOf(begin), before.indexOf(end)];
-  const after = from < 0 || to < from
-    ? `${before}\n${section}`
-    : before.slice(0, from) + section + before.slice(to + end.length).replace(/^\n/, "");
-  writeFileSync(SUMMARY_FILE, after);
-  output(programOf("deno"), ["fmt", "--quiet", SUMMARY_FILE]);
+  mkdirSync(`${ROOT}/bench/results`, { recursive: true });
+  writeFileSync(`${ROOT}/bench/results/${name}.md`, `${markdown}\n`);
 }
