@@ -256,7 +256,7 @@ import("flotilla/client").then((client) => console.log(client.FlotillaError === 
     beforeAll(() => shareSocketIo(project));
 
     test(
-      "the Socket.IO example of README.md runs on all runtimes at once, and clients of different servers get each other's messages",
+      "the example of docs/socket-io.md runs on all runtimes at once, and clients of different servers get each other's messages",
       async () => {
         const example = userSnippets().find(({ code }) => code.includes('"flotilla/socket.io"'));
         const port = await freePort();
@@ -367,10 +367,10 @@ cluster.start().then(() => io.of("/").adapter.serverCount()).then((count) => {
     );
 
     test(
-      "in the rooms example of README.md, a page shows who joins and what the others write",
+      "in the rooms example of docs/channels.md, a page shows who joins and what the others write",
       async () => {
-        const program = readmeSnippet("js", 1).replaceAll("8080", `${await freePort()}`);
-        project.write("rooms.html", readmeSnippet("html", 1));
+        const program = readmeSnippet("js", 0, "docs/channels.md").replaceAll("8080", `${await freePort()}`);
+        project.write("rooms.html", readmeSnippet("html", 0, "docs/channels.md"));
         const command = commandFor("node", project.write("rooms.mjs", program));
         await using server = startChild(...command, { cwd: project.path });
         const [, url = ""] = await server.waitFor(/Open (\S+)/);

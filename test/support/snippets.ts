@@ -26,11 +26,11 @@ export function userSnippets(): Snippet[] {
   });
 }
 
-/** Returns the README.md code block at zero-based `index`, counting only blocks in the language `wanted`. */
-export function readmeSnippet(wanted: string, index: number): string {
-  const found = userSnippets().filter(({ file, language }) => file === "README.md" && language === wanted);
+/** Returns the code block of `page` at zero-based `index`, counting only blocks in the language `wanted`. */
+export function readmeSnippet(wanted: string, index: number, page = "README.md"): string {
+  const found = userSnippets().filter(({ file, language }) => file === page && language === wanted);
   const snippet = found[index];
-  if (snippet === undefined) throw new Error(`README.md has only ${found.length} code blocks in ${wanted}`);
+  if (snippet === undefined) throw new Error(`${page} has only ${found.length} code blocks in ${wanted}`);
   return snippet.code;
 }
 
@@ -69,7 +69,6 @@ declare global {
   const readable: ReadableStream<Uint8Array<ArrayBuffer>>;
   function askModel(question: string, signal: AbortSignal): Promise<AsyncIterable<{ text: string }>>;
   function userOf(token: string | null): Promise<{ name: string } | undefined>;
-  function nameOf(request: Request): Promise<string>;
   function isMember(userId: string | undefined, channel: string): Promise<boolean>;
   function latestMessages(channel: string): Promise<string[]>;
   function showAll(texts: readonly (string | null)[]): void;
