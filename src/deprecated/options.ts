@@ -2,6 +2,7 @@
  * Translates the options of earlier releases into today's, so that no other module has to handle them. If a
  * program gives both an old option and its successor, the successor applies. docs/upgrading.md lists them.
  */
+import type { Logger } from "../lib/logger.ts";
 import { checkObject, checkOptions, oneOf, whole } from "../lib/option_rules.ts";
 import type { Secret } from "../lib/secret.ts";
 
@@ -46,11 +47,15 @@ export function withoutAllowInsecure<Options extends { readonly secret?: Secret 
 }
 
 /** Lets the clients of a node with `allowInsecure` choose their ids. */
-export function trustingIds<Cluster extends { readonly serving: object }>(
+export function trustingIds<Cluster extends { readonly serving: { readonly logger: Logger } }>(
   cluster: Cluster,
   { allowInsecure }: DeprecatedClusterOptions,
 ): Cluster {
-  if (allowInsecure) Object.assign(cluster.serving, { trustsIds: true });
+  if (!allowInsecure) return cluster;
+  Object.assign(cluster.serving, { trustsIds: true });
+  cluster.serving.logger.warn(
+    "allowInsecure trusts everybody who reaches this node: use secret and authenticate, or dev",
+  );
   return cluster;
 }
 

@@ -46,7 +46,9 @@ import { SharedWitness } from "./witness/shared_witness.ts";
 import { withoutWitness } from "./witness/unnamed.ts";
 
 export interface RaftNodeContext {
-  readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register" | "peer">;
+  readonly links: Pick<Links, "nodeId" | "incarnation" | "greeting" | "register" | "peer"> & {
+    readonly refusal?: string | undefined;
+  };
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -166,6 +168,7 @@ export class RaftNode implements LinkService, RaftPart {
       logger,
       calls,
       recoverAfterMs,
+      links,
       peers,
       post: this.#post,
       reads: this.#reads,

@@ -161,8 +161,8 @@ function readiness(c: HttpContext, cluster: ServedCluster): Response {
     reasons.push("the node will soon send its clients to other nodes");
   } else if (!cluster.ready) {
     reasons.push(
-      "the node does not know the connections of the other nodes yet",
       ...warningsOf(cluster).warnings ?? [],
+      "the node does not know the connections of the other nodes yet",
     );
   }
   const problem = hostingProblem(c, cluster);

@@ -294,7 +294,8 @@ export class PersistentConnection {
     const { broker, context: { clock } } = this.#options;
     const remedy = broker.remedyFor?.(reason);
     if (remedy === undefined) return undefined;
-    const text = `cannot use the broker at ${broker.address} (${reason}): ${remedy}`;
+    // Health checks show this text without a token, so the address and the reason are only in the log.
+    const text = `cannot use the broker: ${remedy}`;
     this.#refusal = { text, until: clock.now() + REFUSAL_MS };
     return remedy;
   }

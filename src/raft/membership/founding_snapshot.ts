@@ -23,6 +23,7 @@ export function foundingSnapshot(
   wallMs: number,
   former: RaftMember | undefined,
   capabilities: readonly string[],
+  isRecovery: boolean,
 ): Snapshot {
   const formation = { clusterId, tokenFloor: Math.floor(wallMs) * TOKENS_PER_MS, members: records };
   const confState = confStateOf(members);
@@ -31,5 +32,10 @@ export function foundingSnapshot(
     return { index: 1, term: 1, confState, data };
   }
   const { state, term, index } = former.wholeState();
-  return { index: index + 1, term: term + 1, confState, data: state.reform(formation).snapshot() };
+  return {
+    index: index + 1,
+    term: term + 1,
+    confState,
+    data: state.reform(formation, isRecovery).snapshot(),
+  };
 }

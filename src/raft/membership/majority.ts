@@ -14,6 +14,11 @@ import type { Roster } from "./roster.ts";
 
 /** The majority counts as lost after this many ms, so that nodes that start together raise no alarm. */
 const LOST_AFTER_MS = 3_000;
+/**
+ * No recovery starts until the majority has been missing for this many ms. A node that has just started, or has lost its
+ * links for a moment, would otherwise replace a healthy cluster by its outdated copy.
+ */
+const RECOVER_AFTER_MS_MIN = 6_000;
 /** The default timeout of `recover()`. It covers the time in which the links notice that nodes have crashed. */
 const RECOVER_MS = 30_000;
 const CALLS_MAX = 256;
@@ -27,6 +32,8 @@ export interface MajorityContext {
   readonly logger: Logger;
   readonly calls: CallContext;
   readonly recoverAfterMs: number | undefined;
+  /** A node that its peers or its broker refuse cannot tell whether the majority is lost. */
+  readonly links: { readonly refusal?: string | undefined };
   readonly peers: PeerTable;
   readonly post: Pick<Post, "frame">;
   readonly reads: Pick<Reads, "barrier">;
@@ -53,20 +60,23 @@ export class Majority {
 
   /** Must be called every `BEAT_MS`. */
   beat(): void {
-    const { clock, logger, roster, calls, recoverAfterMs = Infinity } = this.#context;
-    this.#missingSince = roster.lacksMajority() ? this.#missingSince ?? clock.now() : undefined;
+    const { clock, logger, links, roster, calls, recoverAfterMs = Infinity } = this.#context;
+    const isMissing = roster.lacksMajority() && links.refusal === undefined;
+    this.#missingSince = isMissing ? this.#missingSince ?? clock.now() : undefined;
     const missingMs = clock.now() - (this.#missingSince ?? Infinity);
     const isLost = missingMs >= LOST_AFTER_MS;
     if (isLost && !this.#isLost) logger.error(MAJORITY_WARNING, { reason: calls.obstacle() });
-    if (this.#isLost && !isLost) logger.info("the shared state has a majority again");
+    if (this.#isLost && !isLost && links.refusal === undefined) {
+      logger.info("the shared state has a majority again");
+    }
     this.#isLost = isLost;
-    const isWanted = missingMs >= (this.#pendingCalls > 0 ? 0 : recoverAfterMs);
+    const isWanted = missingMs >= Math.max(this.#pendingCalls > 0 ? 0 : recoverAfterMs, RECOVER_AFTER_MS_MIN);
     if (isWanted && this.#oldHolders().length === 0) this.#ask();
   }
 
   /** See `Cluster.recover()`. */
   async recover({ timeoutMs = RECOVER_MS, signal }: WaitOptions): Promise<Recovered> {
-    const { clock, calls, roster, reads, membership } = this.#context;
+    const { clock, calls, links, roster, reads, membership } = this.#context;
     const wait = this.#waits.begin<Recovered>({ timeoutMs, signal });
     wait.late = () => this.#waits.error("timeout", calls.obstacle() ?? "the leader did not answer");
     const before = this.#clusterIds();
@@ -77,6 +87,9 @@ export class Majority {
       while (wait.open) {
         const old = roster.lacksMajority() ? this.#oldHolders() : [];
         if (old.length > 0) throw needsUpgrade("recover the cluster", old);
+        if (roster.lacksMajority() && links.refusal !== undefined) {
+          throw this.#waits.error("unauthorized", links.refusal);
+        }
         // A leader that has just crashed is still known for a moment. Only an answer proves that one works.
         const works = await reads.barrier({ timeoutMs: LOST_AFTER_MS }).then(() => true, () => false);
         const state = membership.member?.state;

@@ -444,7 +444,10 @@ export class Membership implements MemberHolder {
     );
     const records = members.map((member) => this.#record(member));
     const former = from === null ? undefined : this.#member;
-    this.#begin(clusterId, foundingSnapshot(plan, records, clock.wallTime(), former, capabilities));
+    this.#begin(
+      clusterId,
+      foundingSnapshot(plan, records, clock.wallTime(), former, capabilities, isRecovery),
+    );
     if (this.#storage?.clusterId !== clusterId) return false;
     logger.info("formed a cluster", {
       cluster: clusterId,

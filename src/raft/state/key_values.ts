@@ -102,6 +102,11 @@ export class KeyValues {
     }
   }
 
+  /** Makes all later revisions larger than `floor`. */
+  skipTo(floor: number): void {
+    this.#revision = Math.max(this.#revision, floor);
+  }
+
   /** Restores the map from a snapshot. `values` must be in the order in which `entries()` returned them. */
   restore(revision: number, values: Iterable<StoredValue & { readonly key: string }>): void {
     this.#revision = revision;

@@ -213,11 +213,14 @@ export class ReplicatedState {
    * and the leases. The cluster gets a new id, and its former id is added to the lineage. New fencing tokens
    * are above `tokenFloor` and above all earlier tokens. Former members count as removed unless they are in
    * `formation.members`. Throws `invalid-option`.
+   *
+   * If the state `mayLackWrites`, new revisions are also above `tokenFloor`. Otherwise they would repeat the lost ones.
    */
-  reform(formation: Reformation): ReplicatedState {
+  reform(formation: Reformation, mayLackWrites = false): ReplicatedState {
     demandSound(formation, []);
     const parts = decodeSnapshot(this.snapshot());
     parts.leases.reform(formation.tokenFloor);
+    if (mayLackWrites && this.hasUserData) parts.values.skipTo(formation.tokenFloor);
     parts.members.replace(formation.members);
     const lineage = [...parts.lineage, parts.clusterId].slice(-LINEAGE_MAX);
     return new ReplicatedState({ ...parts, clusterId: formation.clusterId, lineage });

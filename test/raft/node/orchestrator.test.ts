@@ -52,7 +52,7 @@ describe("a lost majority", () => {
       expect(node.complaints.join()).toMatch(/majority.*recover/);
     }
     await expect(sim.settle(a.map.set("k", "w"))).rejects.toThrow("majority");
-    expect(await sim.settle(e.raft.recover())).toEqual({ recovered: true, revision: 1 });
+    expect(await sim.settle(e.raft.recover())).toMatchObject({ recovered: true });
     await sim.clock.advance(2_000);
     expect(await read(sim, d)).toBe("v");
     expect(a.raft.view().members.filter(({ votes }) => votes).map(({ nodeId }) => nodeId)).toEqual([
@@ -85,6 +85,46 @@ describe("a lost majority", () => {
     await leader.kill();
     expect(await sim.settle(survivor.raft.recover())).toEqual({ recovered: false, revision: 1 });
     expect(survivor.clusterId).toBe(clusterId);
+    await sim.stop();
+  });
+
+  test("recover() on a node that has not met its peers yet leaves a healthy cluster alone", async () => {
+    const { sim, nodes: [a, , c] } = await started(89, ["a", "b", "c"], { disk: true });
+    await c.kill();
+    await sim.settle(a.map.set("k", "new", { timeoutMs: 20_000 }));
+    sim.hub.partition([["a", "b"], ["c"]]);
+    await c.start();
+    const recovery = c.raft.recover();
+    await sim.clock.advance(2_000);
+    sim.hub.heal();
+    expect((await sim.settle(recovery)).recovered).toBe(false);
+    expect(await read(sim, c)).toBe("new");
+    await sim.stop();
+  });
+
+  test("a node that the others refuse does not recover, and names the refusal", async () => {
+    const { sim, nodes: [a, , c] } = await started(90, ["a", "b", "c"], { recoverAfterMs: 8_000 });
+    Object.defineProperty(c.links, "refusal", { value: "set the option secret" });
+    sim.hub.partition([["a", "b"], ["c"]]);
+    await sim.settle(a.map.set("k", "new", { timeoutMs: 20_000 }));
+    await sim.clock.advance(30_000);
+    expect(c.raft.warning).toBeUndefined();
+    await expect(sim.settle(c.raft.recover())).rejects.toThrow("set the option secret");
+    sim.hub.heal();
+    await sim.clock.advance(15_000);
+    expect(await read(sim, c)).toBe("new");
+    await sim.stop();
+  });
+
+  test("a revision that was lost in a recovery does not match a later write", async () => {
+    const { sim, nodes: [a, b, c] } = await started(91, ["a", "b", "c"], { disk: true });
+    await c.kill();
+    const lost = await sim.settle(a.map.set("k", "lost", { timeoutMs: 20_000 }));
+    for (const node of [a, b]) await node.kill();
+    await c.start();
+    await sim.settle(c.raft.recover());
+    await sim.settle(c.map.set("k", "later"));
+    expect((await sim.settle(c.map.compareAndSet("k", lost, "stale"))).done).toBe(false);
     await sim.stop();
   });
 

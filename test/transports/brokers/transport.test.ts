@@ -558,7 +558,7 @@ describe("nodes that share a broker", () => {
       return transport.refusal;
     };
     expect(await after("refuses", "nobody is there", 1_000)).toBeUndefined();
-    expect(await after("refuses", "wrong password", 60_000)).toMatch(/fake:.*wrong password.*mend it/);
+    expect(await after("refuses", "wrong password", 60_000)).toBe("cannot use the broker: mend it");
     expect(await after("refuses", "nobody is there", 15_000)).toBeUndefined();
     expect(await after("refuses", "wrong password", 4_000)).toBeDefined();
     expect(await after("up", "", 4_000)).toBeUndefined();
