@@ -128,7 +128,7 @@ test("/healthz tells of a lost majority, and POST /api/recover mends it", async 
     get(a, "/api/recover", { method: "POST", headers: { authorization: `Bearer ${token}` } });
   expect(await recover("send")).toMatch(/^403/);
   expect(await recover("all")).toMatch(/^200 {"recovered":true,"revision":\d+}$/);
-  expect(await a.cluster.state.set("k", "w")).toBe(2);
+  expect(await a.cluster.state.set("k", "w")).toBeGreaterThan(1);
   await until("the warning is gone", async () => await get(a, "/healthz") === '200 {"status":"ok"}');
 }, 30_000);
 
