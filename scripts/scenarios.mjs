@@ -60,8 +60,7 @@ export const scenarios = {
     files: ["test/cluster/size.test.ts"],
   },
   adversity: {
-    claim:
-      "An hour of faults, floods, forged packets and random schedules breaks no guarantee, and a test fails for each protection that is removed.",
+    claim: "An hour of faults, floods, forged packets and random schedules breaks no guarantee.",
     files: [
       "test/link/model.test.ts",
       "test/link/wire_fuzz.test.ts",
@@ -76,12 +75,16 @@ export const scenarios = {
       "test/server/adapter_ends.test.ts",
       "test/server/limits.test.ts",
       "test/transports/ws.test.ts",
-      "test/house/guards.mixed.test.ts",
       "test/processes/bad_input.mixed.test.ts",
       "test/processes/odd_names.mixed.test.ts",
       "test/processes/vanishing.mixed.test.ts",
       "test/processes/adversity.mixed.test.ts",
     ],
+  },
+  guards: {
+    claim:
+      "A test fails for each check of authentication, replay, exactly-once delivery or Raft's safety that is removed.",
+    files: ["test/house/guards.verify.ts"],
   },
   attack: {
     claim:

@@ -9,7 +9,6 @@ import { join } from "node:path";
 import { runChild } from "../support/child.ts";
 import { emptyFolder, type Folder, shareNodeModules } from "../support/getting.ts";
 import { programOf, ROOT } from "../support/runtimes.ts";
-import { full } from "../support/scale.ts";
 import { GUARDS } from "./guards.ts";
 
 /** The files and folders that the guards' tests need. They are copied to a temporary folder. */
@@ -46,10 +45,7 @@ async function resultsOf(testFile: string, names: readonly string[]): Promise<Re
 }
 
 describe("when all guards are present", () => {
-  // Checks that the guards' tests pass before any guard is removed. `npm test` already runs these tests on
-  // the original sources, so one of them is enough here unless `full` is set.
-  const controls = full ? GUARDS : GUARDS.slice(0, 1);
-  for (const [testFile, guards] of Map.groupBy(controls, ({ testFile }) => testFile)) {
+  for (const [testFile, guards] of Map.groupBy(GUARDS, ({ testFile }) => testFile)) {
     test(`the tests in ${testFile} pass`, async () => {
       const results = await resultsOf(testFile, guards.map(({ testName }) => testName));
       expect(results).toEqual(guards.map(() => "pass"));
