@@ -17,3 +17,15 @@ export function runtimesNamed(option: string, list: string, separator = ","): Ru
     return found;
   });
 }
+
+/** Parses a list such as `big,small`, in which each name must be one of `known`. */
+export function namesAmong<Name extends string>(
+  option: string,
+  list: string,
+  known: readonly Name[],
+): Name[] {
+  const names = list.split(",").map((name) => name.trim());
+  const unknown = names.find((name) => !known.includes(name as Name));
+  if (unknown !== undefined) throw new Error(`${option}: ${unknown} must be one of ${known.join(", ")}`);
+  return known.filter((name) => names.includes(name));
+}

@@ -4,13 +4,11 @@
  * messages. For Bun only.
  */
 
-import { FrameReader, OPCODE, openRawSocket, type RawFrame, type RawSocket } from "./raw_socket.ts";
+import { FrameReader, OPCODE, openRawSocket, PONG, type RawFrame, type RawSocket } from "./raw_socket.ts";
 
 /** The maximum number of concurrent connection attempts. */
 const CONNECTING_MAX = 128;
 const CONNECT_MS_MAX = 60_000;
-/** An empty pong frame, masked with zeros: clients must mask their frames. */
-const PONG = Uint8Array.of(0x8a, 0x80, 0, 0, 0, 0);
 
 export interface RawClients {
   /** How many messages all clients together have received. */

@@ -2,9 +2,12 @@
  * A minimal WebSocket client (RFC 6455) on Bun's TCP sockets, which uses hardly any processor time. For Bun
  * only.
  */
+import { Buffer } from "node:buffer";
 import type { Bytes } from "../../src/lib/bytes.ts";
 
-export const OPCODE = { text: 1, binary: 2, ping: 9 } as const;
+export const OPCODE = { text: 1, binary: 2, close: 8, ping: 9 } as const;
+/** An empty pong frame, masked with zeros: clients must mask their frames. */
+export const PONG: Bytes = Uint8Array.of(0x8a, 0x80, 0, 0, 0, 0);
 const HEAD_END = "\r\n\r\n";
 
 export interface RawSocket {
@@ -62,6 +65,16 @@ export function openRawSocket(
       },
     }).catch((error: Error) => failed(error.message));
   });
+}
+
+/** Returns the frame in which a client sends a message of less than 64 KiB. It is masked with zeros. */
+export function clientFrame(message: string | Uint8Array): Bytes {
+  const isText = typeof message === "string";
+  const payload = isText ? Buffer.from(message) : message;
+  const { length } = payload;
+  const lengthBytes = length < 126 ? [0x80 | length] : [0x80 | 126, length >> 8, length & 255];
+  const head = Buffer.from([0x80 | (isText ? OPCODE.text : OPCODE.binary), ...lengthBytes, 0, 0, 0, 0]);
+  return Buffer.concat([head, payload]);
 }
 
 /** A frame that has been received completely. */

@@ -36,6 +36,10 @@ export class ServerProcess implements AsyncDisposable {
     return new ServerProcess(program, await run(program));
   }
 
+  get pid(): number | undefined {
+    return this.#run.child.pid;
+  }
+
   /** Stops the process with SIGSTOP until `resume()` is called. */
   pause(): void {
     send(this.#run.child, "SIGSTOP");

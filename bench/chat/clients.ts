@@ -1,0 +1,218 @@
+/**
+ * All clients of a round, in a process that `trial.ts` starts on Bun as `clients.ts ORDER`. ORDER is a `ClientsOrder`
+ * as JSON.
+ *
+ * The clients parse no frames. They search the bytes from TCP for a mark that each message contains, so that a delivery
+ * costs them the same with every contender.
+ */
+import { Buffer } from "node:buffer";
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../test/support/until.ts";
+import { percentile } from "../support/numbers.ts";
+import { clientFrame, openRawSocket, type RawSocket } from "../support/raw_socket.ts";
+import { serveCommands } from "../support/worker.ts";
+import {
+  type ClientsOrder,
+  HOST,
+  MESSAGE_BYTES,
+  type Protocol,
+  type Received,
+  roomNamed,
+} from "./contract.ts";
+
+/** A message is its room, this mark, a stamp, and padding. */
+const MARK = "@@@@";
+const MARK_BYTES = Buffer.from(MARK);
+/** The stamp is the time of sending in microseconds. In a roll call, it is `?` and the number of the server. */
+const STAMP_CHARS = 12;
+const ROLL_CALL = "?";
+const ROLL_CALL_BYTE = ROLL_CALL.charCodeAt(0);
+const ROLL_CALL_INTERVAL_MS = 250;
+/** One client in this many records the latency of its messages. It is odd, so that both servers have such clients. */
+const SAMPLED_EVERY = 49;
+/** A prime. Stepping through the clients by it lets all of them publish, with rooms and servers taking turns. */
+const PUBLISHER_STEP = 7_919;
+const CONNECTING_MAX = 50;
+const READY_MS_MAX = 20_000;
+const LAST_DELIVERY_MS_MAX = 20_000;
+
+interface Dialect {
+  readonly path: string;
+  /** The first message of a client, and a text with which the server confirms it. */
+  readonly greeting?: { text(room: string): string; readonly answer: string };
+  publication(room: string, message: string): string;
+}
+
+const DIALECTS: Readonly<Record<Protocol, Dialect>> = {
+  plain: { path: "/ws", publication: (_room, message) => message },
+  "socket.io": {
+    path: "/socket.io/?EIO=4&transport=websocket",
+    greeting: { text: () => "40", answer: "40{" },
+    publication: (_room, message) => `42["m","${message}"]`,
+  },
+  nats: {
+    path: "/",
+    greeting: { text: (room) => `CONNECT {"verbose":false}\r\nSUB ${room} 1\r\nPING\r\n`, answer: "PONG" },
+    publication: (room, message) => `PUB ${room} ${message.length}\r\n${message}\r\n`,
+  },
+};
+
+interface Room {
+  readonly name: string;
+  publications: number;
+}
+
+const { protocol, ports, scenario } = JSON.parse(process.argv[2] ?? "{}") as ClientsOrder;
+const dialect = DIALECTS[protocol];
+const roomSize = scenario.clients / scenario.rooms;
+let isPublishing = false;
+let publications = 0;
+let deliveries = 0;
+let latenciesMs: number[] = [];
+
+class Client {
+  readonly number: number;
+  readonly room: Room;
+  /** The servers from which a roll call has reached this client. */
+  readonly heardServers: Set<number> = new Set();
+  deliveries = 0;
+  isClosed = false;
+  #socket: RawSocket | undefined;
+  /** What has arrived while the client waits for the answer to its greeting. Undefined afterwards. */
+  #welcome: string | undefined = dialect.greeting === undefined ? undefined : "";
+  /** The end of the previous chunk, if it may hold the beginning of a mark and its stamp. */
+  #rest: Buffer | undefined;
+
+  constructor(number: number, room: Room) {
+    this.number = number;
+    this.room = room;
+  }
+
+  get server(): number {
+    return this.number % ports.length;
+  }
+
+  async connect(): Promise<void> {
+    const url = new URL(dialect.path, `ws://${HOST}:${ports[this.server]}`);
+    url.searchParams.set("room", this.room.name);
+    this.#socket = await openRawSocket({
+      clientUrl: url.href,
+      id: `c${this.number}`,
+      received: (bytes) => this.#receive(bytes as Buffer),
+      closed: () => void (this.isClosed = true),
+    });
+    if (dialect.greeting === undefined) return;
+    this.#socket.write(clientFrame(dialect.greeting.text(this.room.name)));
+    await until("the answer to a client's greeting", () => this.#welcome === undefined, READY_MS_MAX);
+  }
+
+  publish(stamp: string): void {
+    const message = `${this.room.name}${MARK}${stamp}`.padEnd(MESSAGE_BYTES, "x");
+    this.#socket?.write(clientFrame(dialect.publication(this.room.name, message)));
+  }
+
+  close(): void {
+    this.#socket?.end();
+  }
+
+  #receive(chunk: Buffer): void {
+    if (this.#welcome !== undefined) {
+      this.#welcome += chunk.toString("latin1");
+      if (this.#welcome.includes(dialect.greeting?.answer ?? "")) this.#welcome = undefined;
+      return;
+    }
+    const bytes = this.#rest === undefined ? chunk : Buffer.concat([this.#rest, chunk]);
+    const markedBytes = MARK.length + STAMP_CHARS;
+    let end = 0;
+    for (let at; (at = bytes.indexOf(MARK_BYTES, end)) >= 0 && at + markedBytes <= bytes.length;) {
+      end = at + markedBytes;
+      this.#count(bytes, at + MARK.length);
+    }
+    const tail = bytes.subarray(Math.max(end, bytes.length - markedBytes + 1));
+    this.#rest = tail.includes(MARK.charCodeAt(0)) ? Buffer.from(tail) : undefined;
+    fillWindow();
+  }
+
+  #count(bytes: Buffer, stampAt: number): void {
+    if (bytes[stampAt] === ROLL_CALL_BYTE) {
+      this.heardServers.add(Number(bytes.toString("latin1", stampAt + 1, stampAt + STAMP_CHARS)));
+      return;
+    }
+    this.deliveries++;
+    deliveries++;
+    if (this.number % SAMPLED_EVERY !== 0) return;
+    const sentAtUs = Number(bytes.toString("latin1", stampAt, stampAt + STAMP_CHARS));
+    latenciesMs.push(performance.now() - sentAtUs / 1_000);
+  }
+}
+
+const rooms = Array.from(
+  { length: scenario.rooms },
+  (_, n): Room => ({ name: roomNamed(n), publications: 0 }),
+);
+const clients = Array.from(
+  { length: scenario.clients },
+  (_, number) => new Client(number, rooms[Math.floor(number / roomSize)] as Room),
+);
+
+for (let first = 0; first < clients.length; first += CONNECTING_MAX) {
+  await Promise.all(clients.slice(first, first + CONNECTING_MAX).map((client) => client.connect()));
+}
+await callRoll();
+await serveCommands({}, { begin, measure, finish }, async () => clients.forEach((client) => client.close()));
+
+/** Waits until every client gets messages from both servers. Subscriptions take a moment to reach the other server. */
+async function callRoll(): Promise<void> {
+  const callers = clients.filter(({ number }) => number % roomSize < ports.length);
+  let calledAt = -Infinity;
+  await until("every client to get a message from each server", () => {
+    if (clients.every(({ heardServers }) => heardServers.size === ports.length)) return true;
+    if (performance.now() - calledAt < ROLL_CALL_INTERVAL_MS) return false;
+    calledAt = performance.now();
+    for (const caller of callers) {
+      caller.publish(ROLL_CALL + String(caller.server).padStart(STAMP_CHARS - 1, "0"));
+    }
+    return false;
+  }, READY_MS_MAX);
+}
+
+function fillWindow(): void {
+  while (isPublishing && publications - deliveries / roomSize < scenario.window) {
+    const publisher = clients[publications++ * PUBLISHER_STEP % clients.length] as Client;
+    publisher.room.publications++;
+    publisher.publish(String(Math.round(performance.now() * 1_000)).padStart(STAMP_CHARS, "0"));
+  }
+}
+
+/** Begins to publish, and resolves after `warmUpMs`. */
+async function begin(warmUpMs: number): Promise<void> {
+  isPublishing = true;
+  fillWindow();
+  await sleep(warmUpMs);
+}
+
+async function measure(ms: number): Promise<Received> {
+  const before = { deliveries, at: performance.now() };
+  latenciesMs = [];
+  await sleep(ms);
+  return {
+    deliveries: deliveries - before.deliveries,
+    ms: performance.now() - before.at,
+    latencyMs: { p50: percentile(latenciesMs, 0.5), p99: percentile(latenciesMs, 0.99) },
+  };
+}
+
+/** Stops publishing. Rejects unless each client gets as many messages as were published in its room. */
+async function finish(): Promise<void> {
+  isPublishing = false;
+  const wrong = (): number =>
+    clients.filter((client) => client.deliveries !== client.room.publications).length;
+  try {
+    await until("the last deliveries", () => wrong() === 0, LAST_DELIVERY_MS_MAX);
+  } catch (cause) {
+    const closed = clients.filter(({ isClosed }) => isClosed).length;
+    const counts = `${wrong()} clients have a wrong count, and ${closed} were closed`;
+    throw new Error(`${deliveries} of ${publications * roomSize} deliveries arrived; ${counts}`, { cause });
+  }
+}

@@ -1,0 +1,57 @@
+/** The scenarios of the chat race, and what its processes tell each other. */
+
+export interface Scenario {
+  readonly clients: number;
+  /** The clients are divided equally among the rooms, and each room has clients on both servers. */
+  readonly rooms: number;
+  /** How many publications are under way at a time. */
+  readonly window: number;
+}
+
+export type ScenarioName = "big" | "small" | "calm";
+
+export const SCENARIOS: Readonly<Record<ScenarioName, Scenario>> = {
+  /** A live event: everybody is in one room. */
+  big: { clients: 1_000, rooms: 1, window: 64 },
+  /** A messenger: rooms of ten. */
+  small: { clients: 2_000, rooms: 200, window: 512 },
+  /** The latency when nothing waits. */
+  calm: { clients: 100, rooms: 1, window: 1 },
+};
+
+export const HOST = "127.0.0.1";
+export const MESSAGE_BYTES = 200;
+/** Each message begins with the name of its room, which has this length. */
+const ROOM_CHARS = 6;
+
+export function roomNamed(number: number): string {
+  return `r${String(number).padStart(ROOM_CHARS - 1, "0")}`;
+}
+
+export function roomOf(message: string): string {
+  return message.slice(0, ROOM_CHARS);
+}
+
+/** What clients speak inside their WebSockets. */
+export type Protocol = "plain" | "socket.io" | "nats";
+
+export interface ServerOrder {
+  readonly kind: "flotilla" | "socket.io" | "bun+redis";
+  /** The port of a Flotilla node. The other kinds choose their own. */
+  readonly port: number;
+  /** The URLs of all Flotilla nodes, or the URL of Redis. */
+  readonly urls: readonly string[];
+}
+
+export interface ClientsOrder {
+  readonly protocol: Protocol;
+  readonly ports: readonly number[];
+  readonly scenario: Scenario;
+}
+
+/** What the clients have received in a period. */
+export interface Received {
+  readonly deliveries: number;
+  readonly ms: number;
+  readonly latencyMs: { readonly p50: number; readonly p99: number };
+}

@@ -1,0 +1,121 @@
+/**
+ * `npm run bench -- chat`: measures a chat on two servers from the outside, and compares this library with
+ * Socket.IO, Bun's own `publish` and NATS. The contenders take turns. Fails if a delivery is missing. Runs on Node.
+ * Options:
+ *   --scenarios LIST    big, small or calm (default: all)
+ *   --contenders LIST   flotilla-bun, flotilla-deno, flotilla-node, socket.io, bun+redis or nats (default: all; a
+ *                       partial run saves no results)
+ *   --rounds N          rounds of each contender (default: 3)
+ *   --seconds N         measured seconds of each round (default: 3; at most 15)
+ */
+import { loadavg } from "node:os";
+import process from "node:process";
+import { parseArgs } from "node:util";
+import { RUNTIMES } from "../../test/support/runtimes.ts";
+import { namesAmong, wholeNumber } from "../support/arguments.ts";
+import { provenance, ranOn, readResults, writeResults, writeSection } from "../support/results.ts";
+import { type ContenderName, CONTENDERS, versionOf } from "./contenders.ts";
+import { MESSAGE_BYTES, type ScenarioName, SCENARIOS } from "./contract.ts";
+import { aims, type ScenarioResult, table } from "./summary.ts";
+import { type Plan, type Round, runRound } from "./trial.ts";
+
+const NAME = "chat";
+/** The clients answer no pings, so a round must end before a server takes them for dead. */
+const SECONDS_MAX = 15;
+const ALL_SCENARIOS = Object.keys(SCENARIOS) as ScenarioName[];
+const ALL_CONTENDERS = Object.keys(CONTENDERS) as ContenderName[];
+
+const { values } = parseArgs({
+  options: {
+    scenarios: { type: "string", default: ALL_SCENARIOS.join() },
+    contenders: { type: "string", default: ALL_CONTENDERS.join() },
+    rounds: { type: "string", default: "3" },
+    seconds: { type: "string", default: "3" },
+  },
+});
+const scenarios = namesAmong("--scenarios", values.scenarios, ALL_SCENARIOS);
+const wanted = namesAmong("--contenders", values.contenders, ALL_CONTENDERS);
+const roundsWanted = wholeNumber("--rounds", values.rounds);
+const seconds = wholeNumber("--seconds", values.seconds);
+if (seconds > SECONDS_MAX) throw new Error(`--seconds ${seconds}: must be at most ${SECONDS_MAX}`);
+const plan: Plan = { warmUpMs: 1_200, ms: seconds * 1_000 };
+
+const programs: Record<string, string> = {};
+const contenders = wanted.filter((name) => {
+  const { needs } = CONTENDERS[name];
+  if (needs === undefined) return true;
+  const version = versionOf(needs);
+  if (version === undefined) say(`${name} is skipped, because ${needs} is not on the PATH`);
+  else programs[needs] = version;
+  return version !== undefined;
+});
+
+const isWhole = wanted.length === ALL_CONTENDERS.length;
+const earlier = (readResults(NAME) ?? []) as ScenarioResult[];
+const saved = new Map(earlier.map((result) => [result.scenario, result]));
+const results: ScenarioResult[] = [];
+for (const scenario of scenarios) {
+  const [loadBefore = 0] = loadavg();
+  const result = { scenario, ...provenance(), plan, programs, loadBefore, rounds: await measure(scenario) };
+  results.push(result);
+  if (!isWhole) continue;
+  saved.set(scenario, result);
+  writeResults(NAME, [...saved.values()]);
+  writeSection(NAME, paper([...saved.values()]));
+}
+say(`\n${table(results)}\n`);
+for (const line of aims(results)) say(line);
+if (!isWhole) say("the results were not saved, because not all contenders were chosen");
+
+async function measure(scenario: ScenarioName): Promise<ScenarioResult["rounds"]> {
+  const rounds: Partial<Record<ContenderName, Round[]>> = {};
+  for (let number = 0; number < roundsWanted; number++) {
+    for (const name of contenders) {
+      const round = await runRound(CONTENDERS[name], SCENARIOS[scenario], plan).catch((cause: unknown) => {
+        throw new Error(`${scenario}, ${name}: the round failed`, { cause });
+      });
+      (rounds[name] ??= []).push(round);
+      say(`${scenario}, ${name}: ${Math.round(round.deliveriesPerSecond)} deliveries/s`);
+    }
+  }
+  return rounds;
+}
+
+function paper(all: readonly ScenarioResult[]): string {
+  const shapes = all.map(({ scenario }) => {
+    const { clients, rooms, window } = SCENARIOS[scenario];
+    return `- *${scenario}* has ${clients} clients in rooms of ${
+      clients / rooms
+    }. Publications under way: ${window}.`;
+  });
+  const runs = all.map((result) => {
+    const others = Object.entries(result.programs).map(([program, version]) => `${program} ${version}, `);
+    const load = `load before ${result.loadBefore.toFixed(1)}`;
+    return `- ${result.scenario}: ${others.join("")}${ranOn(result, RUNTIMES)}; ${load}`;
+  });
+  return `## Chat
+
+A chat on two servers, measured from the outside. Clients on both servers publish ${MESSAGE_BYTES} bytes, and everybody in
+the room receives them. The servers and the clients are separate processes on one machine; the clients run on Bun.
+
+${shapes.join("\n")}
+- *flotilla* runs as in production, with a secret and sealed links. The others do not encrypt.
+- *socket.io* is Socket.IO with its Redis adapter, on Node.
+- *bun+redis* is Bun's own \`publish\`, with Redis between the servers. Nothing handles failures or slow clients.
+- *nats* is a cluster of two NATS servers with WebSocket listeners.
+- *servers µs* is the processor time per delivery of both servers and Redis.
+- *p50* and *p99* are the times from a publication to its arrivals. Only *calm* shows them without queues.
+
+The contenders take turns. The table shows the median of all rounds; ratios compare rounds that ran one after
+the other.
+
+${table(all)}
+
+${aims(all).map((line) => `- ${line}`).join("\n")}
+
+${runs.join("\n")}`;
+}
+
+function say(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
