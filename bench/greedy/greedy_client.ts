@@ -1,0 +1,86 @@
+/**
+ * The greedy client, which `trial.ts` starts on Bun as `greedy_client.ts ORDER`. ORDER is a `GreedyOrder` as JSON. The
+ * process is ready when its loop has begun, and the loop runs until the process is told to end.
+ */
+import process from "node:process";
+import { encodeSubscribe, KIND, TOPIC } from "../../src/client_protocol.ts";
+import { serveCommands } from "../support/worker.ts";
+import { type Counts, type GreedyOrder, type Loop, ROOM } from "./contract.ts";
+import { ScriptedClient } from "./scripted_client.ts";
+
+/**
+ * A client may renew only when the node asks. The node asks at the latest when a tenth of the longest lifetime is left,
+ * so credentials that last `renewalMs` longer than that make it ask again after `renewalMs`. If the node takes nearly that
+ * long for a renewal, it does not ask again, and the connection expires.
+ */
+const FIRST_LIFETIME_MS = 8_000;
+const LEFT_AT_REQUEST_MS = FIRST_LIFETIME_MS / 10;
+
+const { url, plan, loop } = JSON.parse(process.argv[2] ?? "{}") as GreedyOrder;
+const id = `greedy-${loop}`;
+const counts = { answered: 0, refused: 0, closed: 0 };
+const begun = Promise.withResolvers<void>();
+
+/** Each script connects, and resolves when the node has closed the connection. */
+const SCRIPTS: Readonly<Record<Loop, () => Promise<void>>> = {
+  async members() {
+    const client = new ScriptedClient();
+    await client.connect(url, id);
+    await client.request(TOPIC.subscribe, encodeSubscribe(ROOM));
+    await repeat(client, () => ask(client, TOPIC.members, ROOM));
+  },
+
+  async joins() {
+    const client = new ScriptedClient();
+    await client.connect(url, id);
+    await repeat(client, async () => {
+      await ask(client, TOPIC.subscribe, encodeSubscribe(ROOM, true));
+      await ask(client, TOPIC.unsubscribe, ROOM);
+    });
+  },
+
+  async renewals() {
+    const client = new ScriptedClient((kind) => {
+      if (kind !== KIND.renew) return;
+      counts.answered++;
+      client.renew({ lifetimeMs: `${LEFT_AT_REQUEST_MS + plan.renewalMs}` });
+      firstRenewal.resolve();
+    });
+    const firstRenewal = Promise.withResolvers<void>();
+    await client.connect(`${url}?lifetimeMs=${FIRST_LIFETIME_MS}`, id);
+    let next = 0;
+    await inLanes(async () => {
+      while (next < plan.channels) {
+        const answer = await client.request(TOPIC.subscribe, encodeSubscribe(`channel-${next++}`));
+        if (answer === "refused") throw new Error("the node has refused a subscription");
+      }
+    });
+    await Promise.race([firstRenewal.promise, client.closed]);
+    begun.resolve();
+    await client.closed;
+  },
+};
+
+void runForever();
+await begun.promise;
+await serveCommands({}, { counts: (): Counts => counts }, () => Promise.resolve());
+
+async function runForever(): Promise<void> {
+  for (;; counts.closed++) await SCRIPTS[loop]();
+}
+
+async function ask(client: ScriptedClient, topic: number, data: string): Promise<void> {
+  const answer = await client.request(topic, data);
+  if (answer !== "closed") counts[answer]++;
+}
+
+async function repeat(client: ScriptedClient, step: () => Promise<void>): Promise<void> {
+  begun.resolve();
+  await inLanes(async () => {
+    while (client.isOpen) await step();
+  });
+}
+
+async function inLanes(lane: () => Promise<void>): Promise<void> {
+  await Promise.all(Array.from({ length: plan.inFlight }, lane));
+}
