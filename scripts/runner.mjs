@@ -100,15 +100,16 @@ export const isMixed = (file) => /\.(mixed\.test|verify)\.ts$/.test(file);
  * To save time, `npm test` runs these test files on only one of the three runtimes:
  * - simulations
  * - tests that restart a broker, which takes ten seconds
- * - tests of the Socket.IO adapter, which has no runtime-specific code
+ * - slow tests of code that is the same on all runtimes, such as the Socket.IO adapter
  *
  * `npm run verify -- runtimes` runs them on all three.
  */
 const RUNS_ON_ONE = [
   /^test\/(raft|directory|replica|router|cluster|link|house)\//,
-  /^test\/channel\/(channels|model|presence_model|rights|rights_model)\./,
-  /^test\/stream\/(bad_clients|limits|many|model)\./,
-  /^test\/socket_io\/adapter\./,
+  /^test\/(channel|deprecated|socket_io)\//,
+  /^test\/client\/(channels|moving|moving_with_token)\./,
+  /^test\/stream\/(bad_clients|faults|flow|limits|many|model)\./,
+  /^test\/transports\/brokers\/(redis_raft|redis_refusals|transport)\./,
   /_faults\.test\.ts$/,
 ];
 export const runsOnOne = (file) => RUNS_ON_ONE.some((pattern) => pattern.test(file)) && !isMixed(file);
@@ -176,8 +177,9 @@ function complaints(output) {
  * `{ file, runtime, ms, tests: [{ name, outcome, ms, error? }], problem: string | undefined, output }`.
  * `problem` describes a failure outside the tests, such as a hang, a crash, or a file without tests.
  */
-async function runProcess({ files, runtime }, { full, envFor }) {
+async function runProcess({ files, runtime }, { full, envFor, examples }) {
   const env = await envFor(files);
+  const wanted = examples[files[0]];
   const folder = mkdtempSync(join(tmpdir(), "flotilla-test-"));
   const groupsFolder = join(folder, "groups");
   mkdirSync(groupsFolder);
@@ -195,6 +197,7 @@ async function runProcess({ files, runtime }, { full, envFor }) {
       FLOTILLA_TEST_RESULTS: join(folder, "results.jsonl"),
       FLOTILLA_TEST_GROUPS: groupsFolder,
       FLOTILLA_TEST_TIMEOUT_MS: String(TEST_TIMEOUT_MS),
+      FLOTILLA_TEST_EXAMPLES: JSON.stringify(wanted ?? null),
       FLOTILLA_FULL: full ? "1" : "0",
       ...env,
     },
@@ -240,9 +243,11 @@ async function runProcess({ files, runtime }, { full, envFor }) {
   return ran.map(({ startedAt, tests, running }, index) => {
     const next = ran[index + 1];
     const failed = tests.some((each) => each.outcome === "failed");
+    const absent = wanted?.find((text) => !tests.some(({ name }) => name.includes(text)));
     let problem;
     if (running !== undefined) problem = `${ending} during the test "${running}"`;
     else if (next === undefined && (timedOut || (ended.code !== 0 && !failed))) problem = ending;
+    else if (absent !== undefined) problem = `no test is named "${absent}"; correct scripts/long_tests.mjs`;
     else if (tests.length === 0) problem = "no test ran";
     const ms = (next?.startedAt ?? Date.now()) - startedAt;
     return { file: files[index], runtime, ms, tests, problem, output: next ? "" : complaints(output) };
@@ -264,11 +269,12 @@ function split(files, max) {
  * - `everywhere`: files that normally run on only one runtime run on all of `names`.
  * - `full`: tests run their full number of rounds. Also, files that start runtimes themselves run last and
  *   one at a time, so that other tests do not distort their measurements.
+ * - `examples`: for some of the files that start runtimes themselves, parts of the names of the only tests to run.
  * - `envFor(files)`: returns additional environment variables for the process that runs `files`. May be
  *   async.
  */
 export async function runFiles(files, names, options = {}) {
-  const { full = false, everywhere = false, envFor = () => ({}), onFile = () => {} } = options;
+  const { full = false, everywhere = false, examples = {}, envFor = () => ({}), onFile = () => {} } = options;
   const results = [];
   const units = names.flatMap((runtime) => {
     const own = files.filter((file) => runtimesFor(file, names, { everywhere }).includes(runtime));
@@ -282,7 +288,7 @@ export async function runFiles(files, names, options = {}) {
   const drain = async (...queues) => {
     const take = () => queues.find((queue) => queue.length > 0)?.shift();
     for (let next = take(); next !== undefined; next = take()) {
-      const ran = await runProcess(next, { full, envFor });
+      const ran = await runProcess(next, { full, envFor, examples });
       results.push(...ran);
       for (const result of ran) onFile(result);
       const remaining = next.files.slice(ran.length);

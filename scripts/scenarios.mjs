@@ -1,20 +1,28 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { root } from "./install.mjs";
+import { LONG_TESTS } from "./long_tests.mjs";
 import { runsOnOne, testFiles } from "./runner.mjs";
 
 /**
  * The scenarios of `npm run verify -- NAME`. `claim` says what a scenario checks, and `files` are its test
- * files. The files run on all runtimes. They run their full number of rounds unless the scenario is
- * `reduced`. The tests report measurements with `report()` in test/support/measure.ts. A scenario that
- * `needs` an environment variable only runs if the variable is set or the scenario is named on the command
- * line.
+ * files. The files run on all runtimes, or, with `onOneRuntime`, on those that `npm test` would choose. They run
+ * their full number of rounds unless the scenario is `reduced`. The tests report measurements with `report()` in
+ * test/support/measure.ts. A scenario that `needs` an environment variable only runs if the variable is set or the
+ * scenario is named on the command line.
  */
 export const scenarios = {
   runtimes: {
     claim: "Each test that npm test runs on one runtime passes on all three.",
     files: testFiles().filter(runsOnOne),
     reduced: true,
+  },
+  long: {
+    claim:
+      "The long tests of processes, browsers and brokers, of which npm test runs only examples, all pass.",
+    files: Object.keys(LONG_TESTS),
+    reduced: true,
+    onOneRuntime: true,
   },
   house: {
     claim: "Imports follow the layers, and the library can be used from a URL, from a clone and from npm.",

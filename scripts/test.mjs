@@ -1,7 +1,7 @@
 /**
- * `npm test` runs all tests on Bun, Deno and Node. The last line is `N passed, N failed`, the sum over the
- * three runtimes.
- *   --only TEXT          only files whose path contains TEXT (may be repeated), each on every runtime
+ * `npm test` runs the tests on Bun, Deno and Node, except most of those in long_tests.mjs. The last line is
+ * `N passed, N failed`, the sum over the three runtimes.
+ *   --only TEXT          only files whose path contains TEXT (may be repeated), each completely and on every runtime
  *   --runtime NAME       bun, deno or node only (may be repeated)
  *   --without-brokers    skip what needs Redis or RabbitMQ; skips are counted
  *   --without-browser    skip what needs a browser; skips are counted
@@ -9,6 +9,7 @@
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { install, run, runtimes } from "./install.mjs";
+import { LONG_TESTS } from "./long_tests.mjs";
 import { brokersFor, installNeeded, leftOut, withoutEnv, withoutOptions } from "./needs.mjs";
 import { sayFile, sumUp } from "./report.mjs";
 import { isMixed, runFiles, stopOnSignals, testFiles } from "./runner.mjs";
@@ -26,7 +27,9 @@ await run(async () => {
   });
   const unknown = values.runtime.find((name) => !(name in runtimes));
   if (unknown !== undefined) throw new Error(`--runtime ${unknown}: must be bun, deno or node`);
-  const wanted = (file) => values.only.length === 0 || values.only.some((text) => file.includes(text));
+  const isWhole = values.only.length === 0;
+  const wanted = (file) =>
+    isWhole ? LONG_TESTS[file]?.length !== 0 : values.only.some((text) => file.includes(text));
   const files = testFiles().filter(wanted).filter((file) =>
     !isMixed(file) || values.runtime.includes("node")
   );
@@ -47,7 +50,8 @@ await run(async () => {
     return { ...withoutEnv(without), ...found };
   };
   const results = await runFiles(files, values.runtime, {
-    everywhere: values.only.length > 0,
+    everywhere: !isWhole,
+    examples: isWhole ? LONG_TESTS : {},
     envFor,
     onFile: sayFile,
   });

@@ -28,7 +28,7 @@ function git(...args) {
 }
 
 async function verify(name, names, versions) {
-  const { claim, files, reduced = false } = scenarios[name];
+  const { claim, files, reduced = false, onOneRuntime = false } = scenarios[name];
   const absent = files.find((file) => !existsSync(join(root, file)));
   if (absent !== undefined) {
     throw new Error(`scenario ${name} lists ${absent}, which does not exist; correct scripts/scenarios.mjs`);
@@ -41,7 +41,7 @@ async function verify(name, names, versions) {
   installNeeded(files);
   const results = await runFiles(files, names, {
     full: !reduced,
-    everywhere: true,
+    everywhere: !onOneRuntime,
     envFor: () => ({ FLOTILLA_REPORT: reportFile }),
     onFile: sayFile,
   });
@@ -49,7 +49,7 @@ async function verify(name, names, versions) {
     ? readFileSync(reportFile, "utf8").split("\n").filter(Boolean).map((line) => JSON.parse(line))
     : [];
   rmSync(folder, { recursive: true, force: true });
-  const expected = files.some((file) => !isMixed(file)) ? names : ["node"];
+  const expected = onOneRuntime || files.every(isMixed) ? ["node"] : names;
   const { passed, failed, skipped } = sumUp(results, names, expected);
   const document = {
     scenario: name,

@@ -6,6 +6,7 @@
  * loading all modules again for each file.
  *
  * If FLOTILLA_TEST_RESULTS is set, appends a line of JSON to that file when a test starts and when it ends.
+ * If FLOTILLA_TEST_EXAMPLES is set to a JSON array of texts, leaves out the tests whose full name contains none of them.
  */
 import { Buffer } from "node:buffer";
 import { appendFileSync } from "node:fs";
@@ -25,6 +26,7 @@ expect.addEqualityTesters([(a, b) => {
   return bytes && Buffer.compare(a, b) === 0 ? true : undefined;
 }]);
 
+const examples = JSON.parse(process.env.FLOTILLA_TEST_EXAMPLES ?? "null");
 const resultsFile = process.env.FLOTILLA_TEST_RESULTS;
 const record = (line) => {
   if (resultsFile) appendFileSync(resultsFile, JSON.stringify(line) + "\n");
@@ -118,6 +120,7 @@ function addTest(name, fn, options, skip) {
   const scope = current;
   const path = chainOf(scope).reverse().slice(1).map((each) => each.name);
   const full = [...path, name].join(" > ");
+  if (examples?.every((text) => !full.includes(text))) return;
   const timeoutMs = (typeof options === "number" ? options : options?.timeout) ?? TEST_TIMEOUT_MS;
   if (skip || scope.skip) {
     record({ event: "end", name: full, outcome: "skipped", ms: 0 });

@@ -1,0 +1,63 @@
+/**
+ * The test files that take too long for a whole `npm test`. They run completely in `npm run verify -- long`, and in
+ * `npm test -- --only TEXT`.
+ *
+ * Each file has a list of the examples that `npm test` still runs. An example is a part of a test's full name
+ * (`outer > inner`). Only `*.mixed.test.ts` files can have examples.
+ */
+export const LONG_TESTS = {
+  // --- Installing and starting ---
+  "test/house/getting.mixed.test.ts": [
+    "delivers a message between two nodes",
+    "all examples in the documentation pass the type check",
+    "in an empty project on node",
+  ],
+  "test/house/without_npm.mixed.test.ts": [],
+  "test/processes/start.mixed.test.ts": ["npm start exits with code 0 when all checks"],
+  "test/processes/by_hand.mixed.test.ts": [],
+  "test/server/node.mixed.test.ts": [
+    "a node prints its address, serves clients",
+    "nodes on different runtimes deliver messages",
+  ],
+  "test/server/hot_reload.mixed.test.ts": [],
+  "test/processes/ends_by_itself.mixed.test.ts": ["the process of a node on bun"],
+
+  // --- Browsers ---
+  "test/channel/chat_page.mixed.test.ts": ["a page shows who joins, who is typing"],
+  "test/client/browser.mixed.test.ts": [],
+  "test/client/moving_page.mixed.test.ts": [],
+  "test/client/stream_page.mixed.test.ts": [],
+
+  // --- Memory and bad input ---
+  "test/cluster/memory.mixed.test.ts": ["a node frees the long replies"],
+  "test/processes/bad_input.mixed.test.ts": ["on bun > a node keeps serving clients"],
+  "test/processes/odd_names.mixed.test.ts": [],
+  "test/processes/vanishing.mixed.test.ts": [],
+  "test/server/bodies.mixed.test.ts": [],
+
+  // --- Nodes that fail or leave. `npm test` runs faults.mixed.test.ts and rolling.mixed.test.ts. ---
+  "test/processes/adversity.mixed.test.ts": [],
+  "test/processes/leaving/at_once.mixed.test.ts": [],
+  "test/processes/leaving/killed.mixed.test.ts": [],
+  "test/processes/versions.mixed.test.ts": [],
+
+  // --- Raft in processes. `npm test` runs leader_kills.mixed.test.ts. ---
+  "test/raft/processes/lists.mixed.test.ts": [],
+  "test/raft/processes/losses.mixed.test.ts": [],
+  "test/raft/processes/witness.mixed.test.ts": [],
+  "test/raft/storage/storage.mixed.test.ts": [],
+
+  // --- Streams between processes. `npm test` runs across.mixed.test.ts. ---
+  "test/stream/processes/cuts.mixed.test.ts": [],
+  "test/stream/processes/examples.mixed.test.ts": [],
+  "test/stream/processes/upload.mixed.test.ts": [],
+
+  // --- Brokers that fail. `npm test` runs redis_faults.test.ts. ---
+  "test/processes/broker_refusals.mixed.test.ts": [],
+  "test/processes/no_broker.mixed.test.ts": [],
+  "test/transports/brokers/hybrid_faults.test.ts": [],
+  "test/transports/brokers/rabbitmq_faults.test.ts": [],
+  "test/transports/brokers/redis_cluster_faults.test.ts": [],
+  "test/transports/brokers/redis_http_faults.test.ts": [],
+  "test/transports/brokers/redis_sentinel_faults.test.ts": [],
+};
