@@ -1,6 +1,7 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Directory } from "../directory/directory.ts";
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import { getUint32 } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
@@ -79,7 +80,11 @@ export class Audiences {
    * Registers services with `links`, so it must run before `links` is started. Calls `onMissed` when this node
    * connects to a peer whose publications it may have missed.
    */
-  constructor({ links, directory, clock, random, logger, options }: AudiencesContext, onMissed: () => void) {
+  constructor(
+    { links, directory, clock, random, logger, options }: AudiencesContext,
+    onMissed: () => void,
+    departed?: ByteBudget,
+  ) {
     this.#directory = directory;
     this.#clock = clock;
     this.#options = options;
@@ -98,6 +103,7 @@ export class Audiences {
       clock,
       (nodeId) => this.#isLearning(nodeId),
       (channel) => this.#optionsOf(channel).leaveDelayMs ?? LEAVE_DELAY_MS_DEFAULT,
+      departed,
     );
     this.#memberReplication = new Replication(MEMBERS_PORT, this.#memberClaims, clock, logger);
     // A peer's `join` listener may publish at once, so the subscriptions are sent before the members.

@@ -1,13 +1,9 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
-import type { PacedJobs } from "../lib/paced_jobs.ts";
-import type { Rests } from "../lib/rests.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import type { Joined, RouterOptions } from "../router/contract.ts";
 import { type Audiences, channelAudience } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
-
-/** How long the node may spend on scans in one turn of the event loop. Each page requires a scan of all channels. */
-const TURN_SCANS_MS = 10;
 
 /** Selects the first `limit` channels whose names begin with `prefix` and sort after `after`. */
 export interface ChannelQuery {
@@ -26,7 +22,6 @@ type KnownAudiences = Pick<Audiences, "names" | "nodesOf">;
 
 interface ChannelListContext {
   readonly clock: Clock;
-  readonly rests: Rests;
   readonly joined: Joined;
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs">;
 }
@@ -36,7 +31,6 @@ export class ChannelList {
   readonly #context: ChannelListContext;
   readonly #audiences: KnownAudiences;
   readonly #requests: Pick<ChannelRequests, "call">;
-  readonly #scans: PacedJobs;
 
   constructor(
     context: ChannelListContext,
@@ -46,7 +40,6 @@ export class ChannelList {
     this.#context = context;
     this.#audiences = audiences;
     this.#requests = requests;
-    this.#scans = context.rests.jobs(TURN_SCANS_MS);
   }
 
   /**
@@ -70,22 +63,21 @@ export class ChannelList {
   }
 
   /**
-   * Scans all channels as soon as `TURN_SCANS_MS` allows it. Rejects if the call has waited longer than
+   * Scans all channels when the scheduler has time. Rejects if the call has waited longer than
    * `deliveryTimeoutMs`.
    */
   #namesInTurn({ prefix = "", after = "", limit }: ChannelQuery): Promise<string[]> {
     const { clock, options } = this.#context;
     const deadline = clock.now() + options.deliveryTimeoutMs;
-    return this.#scans.call(() => {
-      const startedAt = clock.now();
-      if (startedAt > deadline) {
+    return Scheduler.of(clock).call("housekeeping", this, () => {
+      if (clock.now() > deadline) {
         throw new FlotillaError(
           "backpressure",
           "cannot list channels: too many calls are waiting; try again later",
         );
       }
       const result = this.#audiences.names(channelAudience(prefix), channelAudience(after), limit);
-      return { result, cost: clock.now() - startedAt };
+      return { result, steps: result.length };
     });
   }
 }

@@ -7,20 +7,19 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
-import { ByteBudget } from "../lib/byte_budget.ts";
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
-import { LoopPauses } from "../lib/loop_pauses.ts";
 import { checkObject } from "../lib/option_rules.ts";
-import { PacedCalls } from "../lib/paced_calls.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
 import type { Random } from "../lib/random.ts";
-import { Rests } from "../lib/rests.ts";
 import type { Links } from "../link/contract.ts";
+import { type AccountName, defaultBytes, openAccount } from "../load/ledger.ts";
+import { type Job, Scheduler } from "../load/scheduler.ts";
+import type { TimeShare } from "../load/time_share.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
 import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
@@ -37,7 +36,7 @@ import {
   type User,
 } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
-import { InfoEncoder, infoOf } from "./member_info.ts";
+import { infoOf } from "./member_info.ts";
 import { MemberLists } from "./member_lists.ts";
 import { MemberQueries, type PageQuery } from "./member_queries.ts";
 import { type MessageListener, MessageListeners } from "./message_listeners.ts";
@@ -45,32 +44,20 @@ import { MissedFrames } from "./missed_frames.ts";
 import { noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
 import { PresenceListeners } from "./presence_listeners.ts";
 import { RecentCloses } from "./recent_closes.ts";
-import { RequestLoad } from "./request_load.ts";
 import { UserCloser } from "./user_closer.ts";
 
-/** How many subscriptions `paceSubscriptions()` starts in one turn of the event loop. */
-const TURN_SUBSCRIPTIONS = 100;
-/**
- * How many subscriptions `paceClose()` and `replaced()` end per turn of the event loop. A connection is never
- * split across turns.
- */
-const TURN_LEAVES = 10_000;
-/** How many subscriptions `paceOpen()` and `paceRenewal()` admit in one turn. */
-const TURN_JOINS = 10_000;
-/** How long the node may spend on the answers of `authorize` in one turn of the event loop. */
-const TURN_ANSWERS_MS = 10;
-/** How many members the node reads per turn for new watchers of channels: see `paceWatch()`. */
-const TURN_WATCHED_MEMBERS = 10_000;
-/**
- * Admitting a waiting presence subscription costs at least as much as reading this many members. Otherwise, all
- * subscriptions that wait for one channel would start in the same turn, once that channel has a watcher.
- */
-const WATCH_COST_MIN = 10;
+/** What the scheduler counts for ending a subscription, and for reading a member for a channel's first watcher. */
+const LEAVE_STEPS = 10;
+const WATCHED_MEMBER_STEPS = 4;
+/** What a client is charged for each member of a channel that it leaves. Each may have got its `join` and `leave`. */
+const PRESENCE_STEPS = 15;
 /**
  * How many calls of `add()` may wait for peers, in addition to one for each subscription of this node. A call keeps
  * waiting after its connection has closed, so reconnecting clients could otherwise fill the memory.
  */
 const SURPLUS_ADDS_MAX = 10_000;
+/** However low `clientBytesMax` is, a client can subscribe to 1,000 channels at once. */
+const REQUEST_BYTES_MIN = 32 * 1_048_576;
 
 export interface ChannelsContext extends Pick<OwnerRequestsContext, "missingHost"> {
   readonly links: Pick<Links, "nodeId" | "incarnation" | "register" | "sessions">;
@@ -104,20 +91,14 @@ export interface SubscribeOptions {
 export class Channels {
   /** See `ChannelsOptions`. */
   readonly connectionChannelsMax: number;
-  readonly requestLoad: RequestLoad;
+  /** Holds the pending channel requests of all clients. */
+  readonly requestBudget: ByteBudget;
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
-  /** Paces the calls of `authorize`. Clients take turns. Only `requestLoad` limits the number of waiting calls. */
-  readonly authorizeCalls: PacedCalls;
-  /** Paces the answers and timeouts of `authorize`. */
-  readonly answerJobs: PacedJobs;
-  readonly infoEncoder: InfoEncoder;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
-  /** Separate from the pauses of the publisher, so that a slow loop of `publish()` does not slow down other calls. */
-  readonly #pauses: LoopPauses;
   /** The requests for `add()` and `remove()`. */
   readonly #ownerRequests: OwnerRequests;
   /**
@@ -132,10 +113,7 @@ export class Channels {
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
   readonly #channelList: ChannelList;
-  readonly #subscriptionJobs: PacedJobs;
-  readonly #openJobs: PacedJobs;
-  readonly #watchJobs: PacedJobs;
-  readonly #closeJobs: PacedJobs;
+  readonly #scheduler: Scheduler;
   /** How many calls of `add()` for this node's connections wait for the confirmation of peers. */
   #waitingAdds = 0;
   readonly #endAdd = (): void => void this.#waitingAdds--;
@@ -145,22 +123,17 @@ export class Channels {
     const { links, directory, memory, clock, logger, options, joined } = context;
     this.#context = context;
     this.connectionChannelsMax = options.connectionChannelsMax;
-    this.requestLoad = new RequestLoad(options, memory.bytesMax);
-    this.rightsBudget = new ByteBudget(memory.bytesMax / 4);
+    this.#scheduler = Scheduler.of(clock);
+    // These accounts grow and shrink with `clientBytesMax`, of which the outboxes have half.
+    const bytesOf = (name: AccountName): number => defaultBytes(name, 8 * memory.bytesMax);
+    const account = (name: AccountName): ByteBudget => openAccount(name, bytesOf(name));
+    this.requestBudget = openAccount("requests", Math.max(bytesOf("requests"), REQUEST_BYTES_MIN));
+    this.rightsBudget = account("rights");
     this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());
-    this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll());
+    this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
     this.#messageListeners = new MessageListeners(this.#audiences, logger);
     this.#presenceListeners = new PresenceListeners(logger);
-    const rests = new Rests(clock);
-    this.#feeds = new Feeds(rests, memory);
-    this.#subscriptionJobs = new PacedJobs(clock, TURN_SUBSCRIPTIONS);
-    this.authorizeCalls = new PacedCalls(clock, Infinity);
-    this.answerJobs = new PacedJobs(clock, TURN_ANSWERS_MS);
-    this.infoEncoder = new InfoEncoder(clock);
-    this.#openJobs = new PacedJobs(clock, TURN_JOINS);
-    this.#watchJobs = new PacedJobs(clock, TURN_WATCHED_MEMBERS);
-    this.#closeJobs = new PacedJobs(clock, TURN_LEAVES);
-    this.#pauses = new LoopPauses(clock);
+    this.#feeds = new Feeds(this.#scheduler, memory, bytesOf("presence"));
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
@@ -180,10 +153,9 @@ export class Channels {
       members: (args) => queries.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
-    const listContext = { ...context, rests };
-    const queries = new MemberQueries(listContext, this.#audiences, this.#listRequests);
-    this.#memberLists = new MemberLists(listContext, this.#audiences, queries, this.#feeds);
-    this.#channelList = new ChannelList(listContext, this.#audiences, this.#listRequests);
+    const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
+    this.#memberLists = new MemberLists(context, this.#audiences, queries, this.#feeds, account("lists"));
+    this.#channelList = new ChannelList(context, this.#audiences, this.#listRequests);
   }
 
   start(): void {
@@ -207,7 +179,6 @@ export class Channels {
    */
   stop(): void {
     this.#publisher.stop();
-    this.authorizeCalls.stop();
     this.#ownerRequests.stop();
     this.#userCloser.stop();
     this.#listRequests.stop();
@@ -290,8 +261,8 @@ export class Channels {
     return {
       name,
       publish: (data, options) => this.publish(name, data, options),
-      add: (connectionId, options) => this.#pauses.after(this.#add(name, connectionId, options)),
-      remove: (connectionId) => this.#pauses.after(this.#remove(name, connectionId)),
+      add: (connectionId, options) => this.#scheduler.after(this.#add(name, connectionId, options)),
+      remove: (connectionId) => this.#scheduler.after(this.#remove(name, connectionId)),
       members: () => this.#memberLists.ofChannel(name),
       on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
     };
@@ -307,13 +278,13 @@ export class Channels {
       publish: (data, options = {}) => this.#publish({ audience }, data, options),
       connections: () => this.#memberLists.ofUser(userId),
       close: (code = 1000, reason = "") =>
-        this.#pauses.after(this.#userCloser.close({ userId, code, reason })),
+        this.#scheduler.after(this.#userCloser.close({ userId, code, reason })),
     };
   }
 
-  /** Resolves with a channel's members as JSON text for the HTTP API. */
-  membersForHttp(name: string): Promise<string> {
-    return this.#memberLists.forHttp(name);
+  /** See `MemberLists.forHttp`. */
+  membersForHttp(name: string, before: string, after: string): Promise<ReadableStream<Uint8Array>> {
+    return this.#memberLists.forHttp(name, before, after);
   }
 
   /** Resolves with a channel's members as JSON text for a client. See `MemberLists.forClient`. */
@@ -321,10 +292,10 @@ export class Channels {
     connectionId: string,
     sink: ConnectionSink,
     name: string,
+    share: TimeShare,
     checkWanted: () => void,
-    isRepeat = false,
   ): Promise<string> {
-    const list = this.#memberLists.forClient(name, sink, checkWanted, isRepeat);
+    const list = this.#memberLists.forClient(name, sink, share, checkWanted);
     list.then(({ length }) => {
       const connection = this.#connectionOf(connectionId, sink);
       if (connection !== undefined) this.#audiences.listed(name, connection.outbox, length);
@@ -378,7 +349,7 @@ export class Channels {
   replaced(connection: LocalConnection): void {
     const { details: { userId }, outbox } = connection;
     if (userId !== null) this.#leave(userAudience(userId), outbox, false);
-    this.#closeJobs.run(this.#closeJob(outbox, () => this.closed(connection)));
+    this.#scheduler.run("closing", this.#closeJob(outbox, () => this.closed(connection)), this);
   }
 
   /**
@@ -400,34 +371,14 @@ export class Channels {
     return options.confirm === false ? Promise.resolve() : this.#confirmed(name);
   }
 
-  /** Runs a job that starts one subscription per step. All clients of this node share one budget per turn. */
-  paceSubscriptions(job: Job): void {
-    this.#subscriptionJobs.run(job);
+  /** What it costs to send a client the `join` and `leave` events of channel `name`. A first watcher reads all members. */
+  watchSteps(name: string): number {
+    return (this.#audiences.presenceOf(name)?.watchCost() ?? 0) * WATCHED_MEMBER_STEPS;
   }
 
-  /**
-   * Resolves when a connection that starts with this many `subscriptions` may open, usually at once. If many such
-   * clients connect together, spreads them over turns of the event loop.
-   */
-  paceOpen(subscriptions: number): Promise<void> {
-    // All handshakes form one group, so that a crowd of them cannot delay a renewal until the credentials expire.
-    return this.#openJobs.spend(subscriptions, this);
-  }
-
-  /** Like `paceOpen()`, for a renewal of credentials that checks this many `subscriptions` at once. */
-  paceRenewal(subscriptions: number): Promise<void> {
-    return this.#openJobs.spend(subscriptions);
-  }
-
-  /**
-   * Resolves when a client may subscribe to the `join` and `leave` events of channel `name`, usually at once. For a
-   * channel's first watcher, this node must read all members. Such reads are spread over turns of the event loop,
-   * round-robin between clients. No members are read for a request that is no longer wanted.
-   */
-  async paceWatch(sink: ConnectionSink, name: string, isWanted: () => boolean): Promise<void> {
-    const cost = (): number => isWanted() ? this.#audiences.presenceOf(name)?.watchCost() ?? 0 : 0;
-    if (cost() === 0) return;
-    await this.#watchJobs.call(() => ({ result: undefined, cost: Math.max(cost(), WATCH_COST_MIN) }), sink);
+  /** What it costs the nodes to tell the members of channel `name` that a client has joined and left. */
+  presenceSteps(name: string): number {
+    return (this.#audiences.presenceOf(name)?.count() ?? 0) * PRESENCE_STEPS;
   }
 
   /**
@@ -436,18 +387,18 @@ export class Channels {
    */
   paceClose(connectionId: string, unregister: () => void): void {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
-    this.#closeJobs.run(this.#closeJob(outbox, unregister));
+    this.#scheduler.run("closing", this.#closeJob(outbox, unregister), this);
   }
 
-  /**
-   * Calls `close`. The cost is the number of subscriptions of `outbox` that the call has ended. A replaced
-   * connection has two jobs. If both counted its subscriptions, clients could join faster than they leave.
-   */
-  *#closeJob(outbox: Outbox | undefined, close: () => void): Job {
+  /** Returns a job that calls `close`. Its steps depend on how many subscriptions of `outbox` the call ends. */
+  #closeJob(outbox: Outbox | undefined, close: () => void): Job {
     const count = (): number => outbox === undefined ? 0 : this.#audiences.audiencesOf(outbox).size;
-    const before = count();
-    close();
-    yield before - count();
+    const next = (): IteratorResult<number, number> => {
+      const before = count();
+      close();
+      return { done: true, value: (1 + before - count()) * LEAVE_STEPS };
+    };
+    return { next };
   }
 
   /**
@@ -509,8 +460,6 @@ export class Channels {
     const presence = wantsPresence ? this.#presenceOf(name) : undefined;
     this.#audiences.join(channelAudience(name), connection, info);
     if (presence !== undefined) this.#feeds.add(name, presence, connection.outbox);
-    // If connections could join faster than closed ones leave, the closed ones would fill the node's memory.
-    this.#closeJobs.extend(1);
   }
 
   #leave(audience: string, outbox: Outbox, isFinal: boolean): boolean {

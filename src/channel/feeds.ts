@@ -5,25 +5,14 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { NameMap } from "../lib/name_map.ts";
-import type { Job, PacedJobs } from "../lib/paced_jobs.ts";
-import type { Rests } from "../lib/rests.ts";
+import { entered } from "../load/ledger.ts";
+import type { Job, Scheduler } from "../load/scheduler.ts";
 import type { ChannelPresence } from "./audiences.ts";
 import { memberJson } from "./stored_member.ts";
 
-/**
- * After sending this many presence frames, the node yields to the event loop before it serves more clients.
- */
-const TURN_FRAMES = 10_000;
-/**
- * After sending this many frames, a channel lets the other channels send. If channels took turns after each
- * watcher, a channel with one pending event would wait for a busy channel's whole backlog.
- */
-const STEP_FRAMES = 1_000;
-/**
- * The estimated time for writing to one watcher's socket, in ms. It cannot be measured here, because the frames are
- * written later in the turn.
- */
-const WRITE_MS = 0.01;
+/** What a frame, and the write to a watcher's socket later in the turn, count for the scheduler. */
+export const FRAME_STEPS = 2;
+const WRITE_STEPS = 8;
 /**
  * How far a watcher may fall behind, in bytes of events. Clients can join and leave faster than a node can
  * notify all watchers. The lag is checked only once per this many bytes, so it can reach twice this limit.
@@ -87,8 +76,7 @@ type Memory = Pick<ClientMemory, "used" | "bytesMax">;
  * could block this node until its peers declare it down too.
  */
 export class Feeds {
-  readonly #jobs: PacedJobs;
-  readonly #rests: Rests;
+  readonly #scheduler: Scheduler;
   readonly #memory: Memory;
   /** By channel. */
   readonly #feeds = new NameMap<Feed>();
@@ -97,16 +85,21 @@ export class Feeds {
   readonly #resuming = new Set<Client>();
   #hasResumeJob = false;
   /** Limits the pending events of all channels together. Checked like `LAG_BYTES_MAX`, so they can reach twice this. */
-  readonly #nodeLagBytesMax: number;
+  readonly bytesMax: number;
   /** The total size of all events so far, in bytes. */
   #nodeOffset = 0;
 
-  /** `memory` is the budget for the messages in all outboxes. */
-  constructor(rests: Rests, memory: Memory) {
-    this.#jobs = rests.jobs(TURN_FRAMES);
-    this.#rests = rests;
+  /** `memory` is the budget for the messages in all outboxes. `bytesMax` limits the pending events of all channels. */
+  constructor(scheduler: Scheduler, memory: Memory, bytesMax: number) {
+    this.#scheduler = scheduler;
     this.#memory = memory;
-    this.#nodeLagBytesMax = Math.max(memory.bytesMax * SHARE, LAG_BYTES_MAX);
+    this.bytesMax = Math.max(bytesMax, LAG_BYTES_MAX);
+    entered("presence", this);
+  }
+
+  /** The size of the pending events of all channels, in bytes. */
+  get used(): number {
+    return this.#feeds.values().reduce((sum, feed) => sum + backlogOf(feed), 0);
   }
 
   /** Starts sending a channel's future events to a client. Idempotent. */
@@ -181,7 +174,7 @@ export class Feeds {
         if (lagOf(watcher) > LAG_BYTES_MAX) dropEvents(watcher.client, [watcher]);
       }
     }
-    if (this.#nodeOffset % this.#nodeLagBytesMax < bytes) this.#limitNodeLag();
+    if (this.#nodeOffset % this.bytesMax < bytes) this.#limitNodeLag();
     if (feed.upToDate.size === 0) return;
     for (const watcher of feed.upToDate) feed.behind.add(watcher);
     feed.upToDate.clear();
@@ -189,21 +182,16 @@ export class Feeds {
     feed.hasJob = true;
     // Sends in a microtask, after the current membership change has finished. A sink may unregister its
     // connection in `send()`, which would start another membership change.
-    queueMicrotask(() => this.#jobs.run(this.#fanOut(feed)));
+    queueMicrotask(() => this.#scheduler.run("delivery", this.#fanOut(feed)));
   }
 
   *#fanOut(feed: Feed): Job {
-    let frames = 0;
     // The loop also visits the watchers that fall behind again while it runs.
     for (const watcher of feed.behind) {
       feed.behind.delete(watcher);
-      frames += this.#serve(watcher);
-      if (frames < STEP_FRAMES) continue;
-      yield frames;
-      frames = 0;
+      yield this.#serve(watcher);
     }
     feed.hasJob = false;
-    yield frames;
   }
 
   /**
@@ -211,34 +199,28 @@ export class Feeds {
    * With one job each, they would leave the channels' jobs almost no share of a turn.
    */
   *#resume(): Job {
-    let frames = 0;
     for (const client of this.#resuming) {
       this.#resuming.delete(client);
       for (const watcher of client.paused ?? []) {
         if (!this.#hasRoom(client)) break;
         client.paused?.delete(watcher);
-        frames += this.#serve(watcher);
-        if (frames < STEP_FRAMES) continue;
-        yield frames;
-        frames = 0;
+        yield this.#serve(watcher);
       }
     }
     this.#hasResumeJob = false;
-    yield frames;
   }
 
-  /** Sends a watcher its pending events, and pauses it if the outbox has no room. Returns the number of events sent. */
+  /** Sends a watcher its pending events, and pauses it if the outbox has no room. Returns the steps. */
   #serve(watcher: Watcher): number {
     const { feed, client } = watcher;
     // Must come first, because a sink may unregister its connection in `send()`, which removes the watcher.
     feed.upToDate.add(watcher);
-    this.#rests.add(WRITE_MS);
-    const frames = this.#catchUp(watcher, () => this.#hasRoom(client));
-    if (watcher.position.event === undefined) return frames;
+    const steps = WRITE_STEPS + FRAME_STEPS * this.#catchUp(watcher, () => this.#hasRoom(client));
+    if (watcher.position.event === undefined) return steps;
     feed.upToDate.delete(watcher);
     feed.behind.delete(watcher);
     (client.paused ??= new Set()).add(watcher);
-    return frames;
+    return steps;
   }
 
   /** Sends a watcher its pending events while `maySend` returns true. Returns their number. */
@@ -267,7 +249,7 @@ export class Feeds {
       if (this.#hasResumeJob) return;
       this.#hasResumeJob = true;
       // Resumes in a microtask, because the outbox is still updating its queues.
-      queueMicrotask(() => this.#jobs.run(this.#resume()));
+      queueMicrotask(() => this.#scheduler.run("delivery", this.#resume()));
     };
     // Bypasses the outbox's own limit, at which an event would close the connection.
     client.outbox.send(frame, frame.byteLength, done, Infinity, false);
@@ -284,11 +266,10 @@ export class Feeds {
     return this.#memory.used < this.#memory.bytesMax * SHARE;
   }
 
-  /** Drops the events of the clients that are furthest behind, until the rest fits into `#nodeLagBytesMax`. */
+  /** Drops the events of the clients that are furthest behind, until the rest fits into `bytesMax`. */
   #limitNodeLag(): void {
     const feeds = this.#feeds.values();
-    const fits = (): boolean =>
-      feeds.reduce((sum, feed) => sum + backlogOf(feed), 0) <= this.#nodeLagBytesMax;
+    const fits = (): boolean => this.used <= this.bytesMax;
     if (fits()) return;
     const watchers = feeds.flatMap((feed) => [...feed.watchers.values()].filter((each) => lagOf(each) > 0));
     // Ranks clients by their total lag. Otherwise, a client with many small backlogs would keep them, while others

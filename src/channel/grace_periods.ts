@@ -1,8 +1,12 @@
 import { personOf } from "../client_protocol.ts";
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
-import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { type Deadline, Deadlines } from "../load/deadlines.ts";
 import { NameMap } from "../lib/name_map.ts";
 import type { StoredMember } from "./stored_member.ts";
+
+/** The memory that a grace period takes in addition to its texts, in bytes. */
+const PERIOD_BYTES = 500;
 
 interface GracePeriod {
   readonly channel: string;
@@ -19,16 +23,20 @@ interface GracePeriod {
  */
 export class GracePeriods {
   readonly #clock: Clock;
+  readonly #account: ByteBudget;
   readonly #deadlines: Deadlines<GracePeriod>;
   /** The running grace periods. The outer key is the channel's name, and the inner key is `personOf(member)`. */
   readonly #running = new NameMap<Map<string, Deadline<GracePeriod>>>();
   #weight = 0;
   #stopped = false;
 
-  constructor(clock: Clock, onExpired: (channel: string, member: StoredMember) => void) {
+  /** `account` limits the memory of all grace periods. A member that does not fit gets none. */
+  constructor(clock: Clock, account: ByteBudget, onExpired: (channel: string, member: StoredMember) => void) {
     this.#clock = clock;
-    this.#deadlines = new Deadlines(clock, ({ channel, member, weight }) => {
-      this.#weight -= weight;
+    this.#account = account;
+    this.#deadlines = new Deadlines(clock, (period) => {
+      const { channel, member } = period;
+      this.#count(period, -1);
       this.cancel(channel, member);
       onExpired(channel, member);
     });
@@ -49,6 +57,7 @@ export class GracePeriods {
     if (this.#stopped || until <= this.#clock.now()) return;
     const people = this.#running.get(channel) ?? new Map<string, Deadline<GracePeriod>>();
     const earlier = people.get(personOf(member));
+    if (earlier === undefined && !this.#account.fits(bytesOf(period))) return;
     if (earlier?.item !== undefined) {
       const weight = Math.max(period.weight, earlier.item.weight);
       period = { ...(earlier.at > until ? earlier.item : period), weight };
@@ -56,7 +65,7 @@ export class GracePeriods {
       this.#cancelDeadline(earlier);
     }
     people.set(personOf(member), this.#deadlines.add(period, until));
-    this.#weight += period.weight;
+    this.#count(period, 1);
     this.#running.set(channel, people);
   }
 
@@ -70,8 +79,13 @@ export class GracePeriods {
   }
 
   #cancelDeadline(deadline: Deadline<GracePeriod>): void {
-    this.#weight -= deadline.item?.weight ?? 0;
+    if (deadline.item !== undefined) this.#count(deadline.item, -1);
     this.#deadlines.cancel(deadline);
+  }
+
+  #count(period: GracePeriod, sign: 1 | -1): void {
+    this.#weight += sign * period.weight;
+    this.#account.add(sign * bytesOf(period));
   }
 
   has(channel: string, member: StoredMember): boolean {
@@ -92,7 +106,11 @@ export class GracePeriods {
 
   stop(): void {
     this.#stopped = true;
-    this.#deadlines.stop();
+    for (const period of this.#deadlines.stop()) this.#count(period, -1);
     this.#running.clear();
   }
+}
+
+function bytesOf({ channel, member: { connectionId, userId, info } }: GracePeriod): number {
+  return PERIOD_BYTES + 2 * (channel.length + connectionId.length + (userId?.length ?? 0) + info.length);
 }

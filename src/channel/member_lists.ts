@@ -1,41 +1,29 @@
 import type { ConnectionSink } from "../connection/sink.ts";
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { NameMap } from "../lib/name_map.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
-import type { Rests } from "../lib/rests.ts";
 import { isLonger } from "../lib/utf8_length.ts";
+import { Scheduler } from "../load/scheduler.ts";
+import type { TimeShare } from "../load/time_share.ts";
 import type { Joined } from "../router/contract.ts";
 import { type Audiences, channelAudience, userAudience } from "./audiences.ts";
 import { checkChannelName, type Member } from "./contract.ts";
-import type { Feeds } from "./feeds.ts";
+import { type Feeds, FRAME_STEPS } from "./feeds.ts";
+import { listStream } from "./list_stream.ts";
 import type { MemberQueries } from "./member_queries.ts";
 import { listJson, type StoredMember, withParsedInfo } from "./stored_member.ts";
 
-/**
- * How many requests of clients the node starts per turn of the event loop. Short lists hardly count towards
- * `TURN_CHARACTERS`, so thousands of clients could otherwise make each turn long.
- */
-const TURN_REQUESTS = 1_024;
-/**
- * A request counts this many times if it has waited for its client's previous request for the same list. If all
- * requests counted as much, clients that each load their lists once would time out on a node with long turns.
- */
-const REPEAT_COST = 8;
-/** How many characters of member lists the node encodes before it yields to the event loop. */
-const TURN_CHARACTERS = 1_000_000;
-/**
- * How many members the node copies for the application before it yields to the event loop. If a `leave` listener
- * calls `members()`, the death of a node causes thousands of calls at once.
- */
-const TURN_MEMBERS = 10_000;
+/** What the scheduler counts for a client's request, and for copying a member for the application. */
+const REQUEST_STEPS = 100;
+const MEMBER_STEPS = 4;
+/** How many characters of a client's list count as a step. That covers the query, the encoding and the write. */
+const STEP_CHARACTERS = 40;
 /**
  * The maximum number of members in all lists that wait to be copied. Copying them takes 5 to 13 seconds if their
  * `info` is small, and up to 30 seconds with 1 KiB each. An `authorize` that calls `members()` may then time out.
  */
 const WAITING_MEMBERS_MAX = 3_000_000;
-/** Sending one presence event counts as encoding this many characters. */
-const EVENT_CHARACTERS = 100;
 /**
  * The maximum size of a member list for a client, in bytes of JSON. Deno's WebSocket client disconnects if a
  * message exceeds 64 MiB.
@@ -48,9 +36,9 @@ const LIST_BYTES_MAX = 64_000_000;
  * connections.
  */
 export class MemberLists {
-  readonly #requests: PacedJobs;
-  readonly #encodings: PacedJobs;
-  readonly #copies: PacedJobs;
+  readonly #clock: Clock;
+  readonly #scheduler: Scheduler;
+  readonly #account: ByteBudget;
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #queries: MemberQueries;
@@ -59,19 +47,18 @@ export class MemberLists {
   readonly #listings = new NameMap<
     { readonly current: Promise<StoredMember[]>; next?: Promise<StoredMember[]> }
   >();
-  /** For each channel, the wait that clients share before their query: see `#listingInTurn()`. */
-  readonly #turns = new NameMap<Promise<void>>();
   #waitingMembers = 0;
 
   constructor(
-    { clock, rests, joined }: { clock: Clock; rests: Rests; joined: Joined },
+    { clock, joined }: { clock: Clock; joined: Joined },
     audiences: Audiences,
     queries: MemberQueries,
     feeds: Feeds,
+    account: ByteBudget,
   ) {
-    this.#requests = new PacedJobs(clock, TURN_REQUESTS);
-    this.#encodings = rests.jobs(TURN_CHARACTERS);
-    this.#copies = new PacedJobs(clock, TURN_MEMBERS);
+    this.#clock = clock;
+    this.#scheduler = Scheduler.of(clock);
+    this.#account = account;
     this.#joined = joined;
     this.#audiences = audiences;
     this.#queries = queries;
@@ -88,9 +75,12 @@ export class MemberLists {
     return this.#copyInTurn(name, (members) => members.map(withParsedInfo));
   }
 
-  /** Like `ofChannel()`, but resolves with JSON text. */
-  forHttp(name: string): Promise<string> {
-    return this.#copyInTurn(name, (members) => listJson(members, Infinity));
+  /** Like `ofChannel()`, but resolves with a stream of JSON text between `before` and `after`. */
+  forHttp(name: string, before: string, after: string): Promise<ReadableStream<Uint8Array>> {
+    return this.#copyInTurn(
+      name,
+      (members) => listStream(members, { before, after }, this.#account, this.#clock),
+    );
   }
 
   /** Resolves with the result of `copy`. Concurrent calls are spread over many turns of the event loop. */
@@ -107,7 +97,11 @@ export class MemberLists {
     }
     this.#waitingMembers += count;
     // Counts again, because the channel may have grown during the wait.
-    await this.#copies.call(() => ({ result: undefined, cost: countNow() }), name);
+    await this.#scheduler.call(
+      "request",
+      name,
+      () => ({ result: undefined, steps: countNow() * MEMBER_STEPS }),
+    );
     this.#waitingMembers -= count;
     // Rejects if this node has stopped in the meantime, because it then no longer knows the members.
     await this.#joined();
@@ -119,44 +113,35 @@ export class MemberLists {
    * of the event loop, because their replies can add up to gigabytes.
    *
    * `checkWanted` runs before the query and before the encoding, and must throw if the client has disconnected.
-   * For `isRepeat`, see `REPEAT_COST`. Rejects with `too-large` if the list exceeds `LIST_BYTES_MAX`.
+   * The time is charged to `share`. Rejects with `too-large` if the list exceeds `LIST_BYTES_MAX`.
    */
   async forClient(
     name: string,
     sink: ConnectionSink,
+    share: TimeShare,
     checkWanted: () => void,
-    isRepeat = false,
   ): Promise<string> {
     checkChannelName(name);
-    await this.#requests.spend(isRepeat ? REPEAT_COST : 1, sink);
+    await this.#scheduler.admit("request", share, REQUEST_STEPS);
     checkWanted();
     await this.#joined();
     const presence = this.#audiences.presenceOf(name);
-    const listed = presence === undefined ? await this.#listingInTurn(name) : [];
-    const list = await this.#encodings.call(() => {
+    const listed = presence === undefined ? await this.#sharedListing(name) : [];
+    // The client pays in advance, and then waits in the channel's line. So a crowd in one room delays nobody else.
+    const paid = (presence?.count() ?? listed.length) * MEMBER_STEPS;
+    await this.#scheduler.call("request", share, () => ({ result: share.charge(paid), steps: 1 }));
+    const list = await this.#scheduler.call("request", name, () => {
       checkWanted();
       // Sends the pending `join` and `leave` events first, because the list already includes these changes.
       const events = this.#feeds.flush(name, sink);
       const text = listJson(presence?.members() ?? listed, LIST_BYTES_MAX);
-      return { result: text, cost: text.length + events * EVENT_CHARACTERS };
-    }, name);
+      const steps = text.length / STEP_CHARACTERS + events * FRAME_STEPS;
+      share.charge(Math.max(steps - paid, 0));
+      return { result: text, steps };
+    });
     if (!isLonger(list, LIST_BYTES_MAX)) return list;
     const why = `the list exceeds ${LIST_BYTES_MAX} bytes; use a shorter info, or smaller channels`;
     throw new FlotillaError("too-large", `cannot list the members of channel ${shown(name)}: ${why}`);
-  }
-
-  /**
-   * Queries a channel's members once its queued lists have been encoded. The clients that ask in the meantime
-   * share the query. A query that needs no other node ends at once, so without this wait, each client would make
-   * its own query and keep its own list in memory.
-   */
-  async #listingInTurn(name: string): Promise<StoredMember[]> {
-    // Separate waits would end in different turns while other channels are busy.
-    const turn = this.#turns.get(name) ??
-      this.#encodings.spend(0, name).finally(() => this.#turns.delete(name));
-    this.#turns.set(name, turn);
-    await turn;
-    return await this.#sharedListing(name);
   }
 
   /**

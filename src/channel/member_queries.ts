@@ -1,10 +1,9 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import type { PacedJobs } from "../lib/paced_jobs.ts";
-import type { Rests } from "../lib/rests.ts";
 import { Slots } from "../lib/slots.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import type { Links } from "../link/contract.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import type { Joined } from "../router/contract.ts";
 import type { Audiences } from "./audiences.ts";
 import { type ChannelRequests, skipUnreachable } from "./channel_requests.ts";
@@ -21,8 +20,8 @@ const PAGE_BYTES_MAX = 250_000;
 const IN_FLIGHT_BYTES = 1_024_000;
 /** The size of a member's JSON text in bytes, apart from its ids and its `info`. */
 const MEMBER_BYTES = 100;
-/** The node yields to the event loop after it has built pages with this total size, in bytes. */
-const TURN_BYTES = 2_000_000;
+/** How many bytes of a page count as one step of the scheduler. */
+const STEP_BYTES = 50;
 /**
  * A query that has waited this long for its answer is refused, in ms. If it timed out instead, the caller would omit
  * this node's members and ask again, and the queue could grow without limit.
@@ -64,7 +63,6 @@ export class MemberQueries {
   readonly #joined: Joined;
   readonly #audiences: Audiences;
   readonly #requests: ChannelRequests;
-  readonly #answers: PacedJobs;
   // Without these limits, the replies to a burst of queries would overflow a peer's send queue, or time out in it.
   readonly #firstPages = new Slots(IN_FLIGHT_BYTES);
   readonly #laterPages = new Slots(IN_FLIGHT_BYTES);
@@ -72,10 +70,9 @@ export class MemberQueries {
   #heldMembers = 0;
 
   constructor(
-    { links, clock, rests, joined }: {
+    { links, clock, joined }: {
       links: Pick<Links, "nodeId">;
       clock: Clock;
-      rests: Rests;
       joined: Joined;
     },
     audiences: Audiences,
@@ -86,7 +83,6 @@ export class MemberQueries {
     this.#joined = joined;
     this.#audiences = audiences;
     this.#requests = requests;
-    this.#answers = rests.jobs(TURN_BYTES);
   }
 
   /** Lists the connections of a channel or user. Queries every node that may own one of these connections. */
@@ -141,14 +137,14 @@ export class MemberQueries {
   /** Answers a query with one page. If many nodes ask at once, spreads the answers over turns of the event loop. */
   answer(query: PageQuery): Promise<Page> {
     const deadline = this.#clock.now() + QUERY_WAIT_MS_MAX;
-    return this.#answers.call(() => {
+    return Scheduler.of(this.#clock).call("request", this, () => {
       if (this.#clock.now() <= deadline) return this.#page(query);
       throw overloaded(this.#nodeId);
     });
   }
 
-  /** Returns one page of the members that are connected to this node. Its cost is its approximate size in bytes. */
-  #page({ audience, after, bytes }: PageQuery): { result: Page; cost: number } {
+  /** Returns one page of the members that are connected to this node. */
+  #page({ audience, after, bytes }: PageQuery): { result: Page; steps: number } {
     const members: StoredMember[] = [];
     const fixedBytes = MEMBER_BYTES + utf8Length(this.#nodeId);
     let [last, cost] = [0, 0];
@@ -157,7 +153,7 @@ export class MemberQueries {
       if (cost >= bytes) {
         const listBytes = Math.ceil(cost / members.length * this.#audiences.countOf(audience));
         const next = { after: last, bytes: Math.min(listBytes, PAGE_BYTES_MAX) };
-        return { result: { members, next }, cost };
+        return { result: { members, next }, steps: cost / STEP_BYTES };
       }
       members.push({ connectionId, userId, info, nodeId: this.#nodeId, joinedAt });
       // The page contains `info` as a JSON string, so its size includes the escape characters.
@@ -165,7 +161,7 @@ export class MemberQueries {
       cost += fixedBytes + utf8Length(connectionId) + utf8Length(userId ?? "") + infoBytes;
       last = number;
     }
-    return { result: { members, next: null }, cost };
+    return { result: { members, next: null }, steps: cost / STEP_BYTES };
   }
 }
 

@@ -1,9 +1,11 @@
 import { personOf } from "../client_protocol.ts";
+import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
-import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { type Deadline, Deadlines } from "../load/deadlines.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { NONE } from "../lib/id_index.ts";
 import { NameMap } from "../lib/name_map.ts";
+import { openAccount } from "../load/ledger.ts";
 import type { Claims } from "../replica/claims.ts";
 import type { Owner, WinnerChange } from "../replica/table.ts";
 import { Attendance } from "./attendance.ts";
@@ -70,12 +72,13 @@ export class Presence {
     clock: Clock,
     isLearning: (nodeId: string) => boolean,
     leaveDelayMsOf: (channel: string) => number,
+    departed: ByteBudget = openAccount("departed"),
   ) {
     this.#claims = claims;
     this.#clock = clock;
     this.#isLearning = isLearning;
     this.#leaveDelayMsOf = leaveDelayMsOf;
-    this.#gracePeriods = new GracePeriods(clock, (channel, member) => {
+    this.#gracePeriods = new GracePeriods(clock, departed, (channel, member) => {
       this.#watches.get(channel)?.attendance.leaveIfGone(member);
     });
     this.#unwatched = new Deadlines(clock, (channel) => void this.#watches.delete(channel));

@@ -3,6 +3,7 @@ import type { Channel, User } from "../channel/contract.ts";
 import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { ConnectionInfo, ConnectionPage, ListOptions } from "../directory/contract.ts";
 import type { DownReason, LinkStats, PeerStatus } from "../link/contract.ts";
+import type { AccountName } from "../load/ledger.ts";
 import type { RaftEvents, RaftView, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
 import type { DeliverOptions, Published, PublishOptions } from "../router/contract.ts";
 import type { NodeRequestHandler, NodeRequestOptions } from "../router/node_requests.ts";
@@ -165,6 +166,8 @@ export interface ClusterView {
 
 /** Counters since the start of this node, unless noted otherwise; `GET /api/stats` returns this. */
 export interface ClusterStats {
+  /** How many bytes wait in this process, by account. The process may have several nodes. */
+  readonly memory: Readonly<Record<AccountName, number>>;
   /** The current number of connections of each node, by nodeId. */
   readonly connections: Readonly<Record<string, number>>;
   /**

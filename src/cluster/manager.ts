@@ -12,8 +12,9 @@ import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";
-import { PacedCalls } from "../lib/paced_calls.ts";
 import type { ClusterLinks } from "../link/links.ts";
+import { Callbacks } from "../load/callbacks.ts";
+import { balances, openAccount } from "../load/ledger.ts";
 import {
   RAFT_PORT,
   type RaftPart,
@@ -141,7 +142,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#nodeRequests = new NodeRequests({
       links,
       port: NODE_REQUESTS_PORT,
-      calls: new PacedCalls(clock),
+      calls: new Callbacks(clock, openAccount("node-requests")),
       clock,
       logger,
       options: routerOptions,
@@ -611,6 +612,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       ...out,
       streams: this.#streams.inFlight,
       links: links.stats(),
+      memory: balances(),
       repairs: this.#repairs + directory.stats().repairs + this.#channels.repairs,
       rejected: { ...this.#rejected, "slow-consumer": slowConsumers },
     };

@@ -4,7 +4,7 @@ import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions } from "../deprecated/options.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
 import { BROKER_TLS_RULE, type BrokerTls, checkBrokerTls } from "../lib/broker_tls.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, systemClock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { briefLogger } from "../lib/brief_logger.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
@@ -25,7 +25,6 @@ import { type Random, systemRandom } from "../lib/random.ts";
 import { parseRedisUrl } from "../lib/redis_url.ts";
 import { isServerRuntime } from "../lib/runtime.ts";
 import { type Secret, SECRET_RULE } from "../lib/secret.ts";
-import { serverClock } from "../lib/server_clock.ts";
 import { TLS_FILES_RULE, type TlsFiles } from "../lib/tls_files.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import { LINK_DEFAULTS, type LinkOptions } from "../link/options.ts";
@@ -356,7 +355,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   ...RAFT_NODE_DEFAULTS,
   witness: undefined,
   logger: consoleLogger,
-  clock: serverClock,
+  clock: systemClock,
   random: systemRandom,
 };
 

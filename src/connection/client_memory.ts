@@ -1,6 +1,6 @@
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
-import { memoryBytes } from "../lib/memory.ts";
+import { defaultBytes } from "../load/ledger.ts";
 
 export interface ClientMemoryOptions {
   /**
@@ -12,7 +12,7 @@ export interface ClientMemoryOptions {
 }
 
 export const CLIENT_MEMORY_DEFAULTS: ClientMemoryOptions = {
-  clientBytesMax: Math.min(Math.floor(memoryBytes() / 4), 1_073_741_824),
+  clientBytesMax: defaultBytes("outboxes") + defaultBytes("streams"),
 };
 
 /**

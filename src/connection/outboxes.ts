@@ -1,4 +1,5 @@
 import type { Clock } from "../lib/clock.ts";
+import { entered } from "../load/ledger.ts";
 import { CLIENT_MEMORY_DEFAULTS, ClientMemory, type ClientMemoryOptions } from "./client_memory.ts";
 import { closeSink, Outbox, OUTBOX_DEFAULTS, type OutboxCounters, type OutboxOptions } from "./outbox.ts";
 import type { ConnectionSink } from "./sink.ts";
@@ -29,8 +30,8 @@ export class Outboxes {
     this.#clock = clock;
     this.#options = { ...OUTBOX_DEFAULTS, ...options };
     const { clientBytesMax } = { ...CLIENT_MEMORY_DEFAULTS, ...options };
-    this.memory = new ClientMemory(clientBytesMax / 2, clock);
-    this.streamMemory = new ClientMemory(clientBytesMax / 2, clock);
+    this.memory = entered("outboxes", new ClientMemory(clientBytesMax / 2, clock));
+    this.streamMemory = entered("streams", new ClientMemory(clientBytesMax / 2, clock));
   }
 
   open(sink: ConnectionSink): Outbox {

@@ -1,10 +1,10 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import { PacedJobs } from "../lib/paced_jobs.ts";
 import { TAGS_CHARS_MAX } from "../lib/tags.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import { FRAME_BYTES_MAX } from "../replica/options.ts";
 import { type ConnectionPage, DIRECTORY_PORT, type ListOptions } from "./contract.ts";
 import { charsOf } from "./details.ts";
@@ -20,11 +20,6 @@ interface Listing {
 }
 
 const NO_CONNECTIONS: Listing = { connections: [], isEnd: true };
-/**
- * How many connections the node examines before it yields to the event loop. If a `leave` listener lists
- * connections, the death of a node causes thousands of queries at once.
- */
-const TURN_CONNECTIONS = 50_000;
 
 /**
  * Lists the connections of all nodes with their details, page by page. Only the owner of a connection knows
@@ -40,7 +35,6 @@ export class ConnectionList {
   readonly #options: Pick<DirectoryOptions, "askTimeoutMs">;
   readonly #requests: Requests<Listing>;
   readonly #clock: Clock;
-  readonly #scans: PacedJobs;
 
   /** `sessions` returns the sessions with all peers. */
   constructor(
@@ -56,7 +50,6 @@ export class ConnectionList {
     this.#options = options;
     this.#requests = new Requests(clock, QUESTIONS_MAX);
     this.#clock = clock;
-    this.#scans = new PacedJobs(clock, TURN_CONNECTIONS);
   }
 
   /** See `Directory.list`. */
@@ -133,12 +126,12 @@ export class ConnectionList {
   /** Calls `#ownConnections()` in a turn that has budget left. Rejects with `timeout` after `askTimeoutMs`. */
   #ownConnectionsInTurn(query: ListQuery, charsMax: number): Promise<Listing> {
     const deadline = this.#clock.now() + this.#options.askTimeoutMs;
-    return this.#scans.call(() => {
+    return Scheduler.of(this.#clock).call("request", this, () => {
       if (this.#clock.now() > deadline) {
         throw new FlotillaError("timeout", "cannot list connections: too many calls are waiting");
       }
       const { examined, ...result } = this.#ownConnections(query, charsMax);
-      return { result, cost: examined };
+      return { result, steps: examined };
     });
   }
 

@@ -8,7 +8,7 @@
  * answer only delivers the claim earlier; the table ends up the same.
  */
 import type { Clock } from "../lib/clock.ts";
-import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { type Deadline, Deadlines } from "../load/deadlines.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import type { Session } from "../link/contract.ts";
 import type { DirectoryStats } from "./contract.ts";

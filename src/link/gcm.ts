@@ -1,12 +1,14 @@
 /**
- * AES-256-GCM. WebCrypto runs in the runtime's thread pool, where the application's password hashes or file reads can
- * delay it for seconds. The peers would then declare this node down. So while the pool is stalled, the event loop does
- * the work itself, with `node:crypto`. That is not the default, because on Deno it is much slower for large packets.
+ * AES-256-GCM, on the event loop with `node:crypto` where that is faster, and otherwise with WebCrypto. A job in
+ * WebCrypto's thread pool costs more than encrypting a small packet. The application's password hashes or file reads
+ * can also stall that pool for seconds, and the peers would declare this node down. The event loop then takes over.
  */
 import { type Bytes, concatBytes } from "../lib/bytes.ts";
 import { systemClock } from "../lib/clock.ts";
 import { SEAL_BYTES } from "./packet.ts";
 
+/** Longer data go to the thread pool. Deno's `node:crypto` (2.9.5) is slower than its WebCrypto from here on. */
+const ON_LOOP_BYTES_MAX = "Deno" in globalThis ? 4_096 : Infinity;
 /** How long an operation may wait for the thread pool, in ms. */
 const POOL_WAIT_MS = 200;
 
@@ -41,15 +43,17 @@ interface BuiltInModules {
 
 /** How many operations have waited longer than `POOL_WAIT_MS` and are still in the pool. A process has one pool. */
 let overdue = 0;
+let loaded: NodeCrypto | undefined;
 
 export async function gcmKey(raw: Bytes): Promise<GcmKey> {
   return { webKey: await crypto.subtle.importKey("raw", raw, "AES-GCM", false, ["encrypt", "decrypt"]), raw };
 }
 
 /** Encrypts `plain`, and appends the authentication tag. */
-export function gcmSeal(key: GcmKey, iv: Bytes, additionalData: Bytes, plain: Bytes): Promise<Bytes> {
-  return despiteStalls(
-    () => crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, plain),
+export function gcmSeal(key: GcmKey, iv: Bytes, additionalData: Bytes, plain: Bytes): Bytes | Promise<Bytes> {
+  return fastest(
+    plain.byteLength,
+    () => crypto.subtle.encrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, plain).then(bytesOf),
     (node) => {
       const cipher = node.createCipheriv("aes-256-gcm", key.raw, iv, { authTagLength: SEAL_BYTES });
       cipher.setAAD(additionalData);
@@ -64,38 +68,56 @@ export function gcmOpen(
   iv: Bytes,
   additionalData: Bytes,
   sealed: Bytes,
-): Promise<Bytes | undefined> {
+): Bytes | undefined | Promise<Bytes | undefined> {
   // The `node:crypto` of Deno (2.9.5) leaks about 1 KB for each cipher whose tag is too short.
-  if (sealed.byteLength < SEAL_BYTES) return Promise.resolve(undefined);
-  return despiteStalls(
-    () => crypto.subtle.decrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, sealed),
+  if (sealed.byteLength < SEAL_BYTES) return undefined;
+  return fastest(
+    sealed.byteLength,
+    () =>
+      crypto.subtle.decrypt({ name: "AES-GCM", iv, additionalData }, key.webKey, sealed).then(
+        bytesOf,
+        () => undefined,
+      ),
     (node) => {
       const cipher = node.createDecipheriv("aes-256-gcm", key.raw, iv, { authTagLength: SEAL_BYTES });
       cipher.setAAD(additionalData).setAuthTag(sealed.subarray(-SEAL_BYTES));
-      return concatBytes(cipher.update(sealed.subarray(0, -SEAL_BYTES)), cipher.final());
+      try {
+        // GCM holds nothing back, so `final()` only checks the tag.
+        const { buffer, byteOffset, byteLength } = cipher.update(sealed.subarray(0, -SEAL_BYTES));
+        const rest = cipher.final(), plain = new Uint8Array(buffer, byteOffset, byteLength);
+        return rest.byteLength === 0 ? plain : concatBytes(plain, rest);
+      } catch {
+        return undefined;
+      }
     },
-  ).catch(() => undefined);
+  );
 }
 
-/** Returns the result of `inPool`. If the pool is stalled, returns that of `onLoop`, which must be the same. */
-async function despiteStalls(
-  inPool: () => Promise<ArrayBuffer>,
-  onLoop: (node: NodeCrypto) => Bytes,
-): Promise<Bytes> {
-  const result = overdue === 0 ? await unlessOverdue(inPool()) : undefined;
-  if (result !== undefined) return new Uint8Array(result);
-  return onLoop(nodeCrypto() as NodeCrypto);
+function bytesOf(buffer: ArrayBuffer): Bytes {
+  return new Uint8Array(buffer);
 }
 
-/** Resolves with the result of `operation`, or with undefined once it is overdue and `node:crypto` can take over. */
-function unlessOverdue(operation: Promise<ArrayBuffer>): Promise<ArrayBuffer | undefined> {
+/** Returns the result of `inPool` or of `onLoop`, which must be the same. `bytes` is the length of their data. */
+function fastest<Result>(
+  bytes: number,
+  inPool: () => Promise<Result>,
+  onLoop: (node: NodeCrypto) => Result,
+): Result | Promise<Result> {
+  const node = nodeCrypto();
+  if (node === undefined) return inPool();
+  return bytes <= ON_LOOP_BYTES_MAX || overdue > 0
+    ? onLoop(node)
+    : unlessOverdue(inPool(), () => onLoop(node));
+}
+
+/** Resolves with the result of `operation`, or with that of `instead` once the operation is overdue. */
+function unlessOverdue<Result>(operation: Promise<Result>, instead: () => Result): Promise<Result> {
   return new Promise((resolve, reject) => {
     let isOverdue = false;
     const giveUp = (): void => {
-      if (nodeCrypto() === undefined) return;
       isOverdue = true;
       overdue++;
-      resolve(undefined);
+      resolve(instead());
     };
     // Waits one more turn. After a long turn, the timer can fire before a finished operation is reported.
     let timer = systemClock.timer(POOL_WAIT_MS, () => timer = systemClock.timer(0, giveUp));
@@ -108,5 +130,5 @@ function unlessOverdue(operation: Promise<ArrayBuffer>): Promise<ArrayBuffer | u
 
 /** Returns undefined in runtimes that have only WebCrypto. */
 function nodeCrypto(): NodeCrypto | undefined {
-  return (globalThis as BuiltInModules).process?.getBuiltinModule?.("node:crypto");
+  return loaded ??= (globalThis as BuiltInModules).process?.getBuiltinModule?.("node:crypto");
 }

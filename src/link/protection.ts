@@ -1,4 +1,5 @@
 import { type Bytes, getUint48 } from "../lib/bytes.ts";
+import { isPromise } from "../lib/is_promise.ts";
 import type { Path } from "../transport.ts";
 import { type PacketKey, packetKey, packetNonce } from "./cluster_keys.ts";
 import { gcmOpen, gcmSeal } from "./gcm.ts";
@@ -35,25 +36,25 @@ export const KEY_PACKETS_MAX: number = 2 ** 22;
 export class SealedProtection implements Protection {
   readonly sealed = true;
   readonly #keyPacketsMax: number;
-  #sendKey: Promise<PacketKey>;
+  #sendKey: PendingKey;
   /** The next keys are derived in advance, because the thread pool may be stalled when they are needed. */
-  #nextSendKey: Promise<PacketKey>;
+  #nextSendKey: PendingKey;
   #sendPhase = 0;
   #sealedPackets = 0;
-  #previousKey: Promise<PacketKey> | undefined;
-  #receiveKey: Promise<PacketKey>;
-  #nextKey: Promise<PacketKey>;
+  #previousKey: PendingKey | undefined;
+  #receiveKey: PendingKey;
+  #nextKey: PendingKey;
   #receivePhase = 0;
 
   constructor(sendSecret: Bytes, receiveSecret: Bytes, keyPacketsMax: number = KEY_PACKETS_MAX) {
-    this.#sendKey = packetKey(sendSecret);
+    this.#sendKey = pending(packetKey(sendSecret));
     this.#nextSendKey = keyAfter(this.#sendKey);
-    this.#receiveKey = packetKey(receiveSecret);
+    this.#receiveKey = pending(packetKey(receiveSecret));
     this.#nextKey = keyAfter(this.#receiveKey);
     this.#keyPacketsMax = keyPacketsMax;
   }
 
-  seal(tag: number, number: number, plan: PacketPlan, path?: Path): Promise<Bytes> {
+  seal(tag: number, number: number, plan: PacketPlan, path?: Path): Bytes | Promise<Bytes> {
     if (this.#sealedPackets === this.#keyPacketsMax) {
       this.#sendKey = this.#nextSendKey;
       this.#nextSendKey = keyAfter(this.#sendKey);
@@ -66,13 +67,18 @@ export class SealedProtection implements Protection {
     return sealWith(this.#sendKey, number, packet);
   }
 
-  async open(packet: Bytes): Promise<Bytes | undefined> {
+  open(packet: Bytes): Bytes | undefined | Promise<Bytes | undefined> {
     if (packet[0] !== PACKET.sealed) return undefined;
+    return packet[1] === this.#receivePhase
+      ? openWith(this.#receiveKey, packet)
+      : this.#openInOtherPhase(packet);
+  }
+
+  async #openInOtherPhase(packet: Bytes): Promise<Bytes | undefined> {
     const phase = packet[1] as number;
     // Anybody can forge the key phase in a header, so this node switches to the next key only after that key
     // has decrypted a packet.
     const ahead = (phase - this.#receivePhase) & 0xff;
-    if (ahead === 0) return await openWith(this.#receiveKey, packet);
     if (ahead === 0xff && this.#previousKey !== undefined) return await openWith(this.#previousKey, packet);
     if (ahead !== 1) return undefined;
     const next = this.#nextKey;
@@ -87,8 +93,19 @@ export class SealedProtection implements Protection {
   }
 }
 
-async function keyAfter(key: Promise<PacketKey>): Promise<PacketKey> {
-  return await packetKey((await key).secret);
+/** A key that is being derived. `known` is set once it is there, so that packets need not wait for a microtask. */
+interface PendingKey {
+  readonly promise: Promise<PacketKey>;
+  known?: PacketKey;
+}
+
+function pending(derivation: Promise<PacketKey>): PendingKey {
+  const key: PendingKey = { promise: derivation.then((known) => key.known = known) };
+  return key;
+}
+
+function keyAfter(key: PendingKey): PendingKey {
+  return pending(key.promise.then(({ secret }) => packetKey(secret)));
 }
 
 function allocate(length: number, path: Path | undefined): Bytes {
@@ -96,16 +113,26 @@ function allocate(length: number, path: Path | undefined): Bytes {
 }
 
 /** Encrypts `packet` in place, and writes the authentication tag into its last `SEAL_BYTES`. */
-async function sealWith(key: Promise<PacketKey>, number: number, packet: Bytes): Promise<Bytes> {
-  const { key: aes, iv } = await key;
+function sealWith(key: PendingKey, number: number, packet: Bytes): Bytes | Promise<Bytes> {
+  if (key.known === undefined) return key.promise.then(() => sealWith(key, number, packet));
+  const { key: aes, iv } = key.known;
   const header = packet.subarray(0, DATA_HEADER_BYTES);
-  const items = packet.subarray(DATA_HEADER_BYTES, -SEAL_BYTES);
-  packet.set(await gcmSeal(aes, packetNonce(iv, number), header, items), DATA_HEADER_BYTES);
-  return packet;
+  const sealed = gcmSeal(
+    aes,
+    packetNonce(iv, number),
+    header,
+    packet.subarray(DATA_HEADER_BYTES, -SEAL_BYTES),
+  );
+  const fill = (bytes: Bytes): Bytes => {
+    packet.set(bytes, DATA_HEADER_BYTES);
+    return packet;
+  };
+  return isPromise(sealed) ? sealed.then(fill) : fill(sealed);
 }
 
-async function openWith(key: Promise<PacketKey>, packet: Bytes): Promise<Bytes | undefined> {
-  const { key: aes, iv } = await key;
+function openWith(key: PendingKey, packet: Bytes): Bytes | undefined | Promise<Bytes | undefined> {
+  if (key.known === undefined) return key.promise.then(() => openWith(key, packet));
+  const { key: aes, iv } = key.known;
   const nonce = packetNonce(iv, getUint48(packet, 6));
-  return await gcmOpen(aes, nonce, packet.subarray(0, DATA_HEADER_BYTES), packet.subarray(DATA_HEADER_BYTES));
+  return gcmOpen(aes, nonce, packet.subarray(0, DATA_HEADER_BYTES), packet.subarray(DATA_HEADER_BYTES));
 }

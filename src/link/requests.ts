@@ -1,5 +1,5 @@
 import type { Clock } from "../lib/clock.ts";
-import { Deadlines } from "../lib/deadlines.ts";
+import { Deadlines } from "../load/deadlines.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import { takeRange } from "../lib/take_range.ts";

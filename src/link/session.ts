@@ -2,6 +2,7 @@ import { type Bytes, getUint32, setUint32 } from "../lib/bytes.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import type { ClusterTransport } from "../transport.ts";
 import type { Agreement } from "./agreement.ts";
 import { decodeGreeting, type Greeting, GREETING_PORT } from "./capabilities.ts";
@@ -36,6 +37,8 @@ export const CONTROL_WINDOW_BYTES = 1_048_576;
  * because the notice is never acknowledged.
  */
 const END_COPIES_LOSSY = 3;
+/** A lane that holds this many bytes is flushed before the turn ends. */
+const EARLY_BYTES = 65_536;
 /** How many pings `answers()` sends. Several, because the transport may lose one. */
 const PROBE_PINGS = 4;
 
@@ -95,7 +98,6 @@ export class LinkSession implements Session {
   #recovery: Recovery | undefined;
   #recoveryTimer: Timer | undefined;
   #recoveryAt = 0;
-  #ackTimer: Timer | undefined;
   #flushScheduled = false;
   /** The functions to call when the next ping is acknowledged. */
   #pingListeners: ((rttMs: number) => void)[] = [];
@@ -198,6 +200,8 @@ export class LinkSession implements Session {
     sender.push(port, frame, head);
     if (full !== undefined) full.laterBytes += sender.queuedBytes - queuedBytes;
     this.#scheduleFlush();
+    // A long frame gains nothing from waiting, and the peer can work on it meanwhile.
+    if (queuedBytes < EARLY_BYTES && sender.queuedBytes >= EARLY_BYTES) queueMicrotask(() => this.#flush());
     return "sent";
   }
 
@@ -284,8 +288,6 @@ export class LinkSession implements Session {
     this.#recovery = undefined;
     this.#recoveryTimer?.cancel();
     this.#recoveryTimer = undefined;
-    this.#ackTimer?.cancel();
-    this.#ackTimer = undefined;
     this.#packer.reset();
   }
 
@@ -309,8 +311,8 @@ export class LinkSession implements Session {
       return;
     }
     if (this.#eliciting) this.#packer.ackOwed = true;
-    if (this.#hasWork()) this.#scheduleFlush();
-    else this.#acknowledgeSoon();
+    if (this.#packer.ackOwed || this.#hasWork()) this.#scheduleFlush();
+    else if (this.#recovery !== undefined) this.#armRecovery(this.#recovery);
   }
 
   /** Allows the peer to have `bytes` in flight on each bulk lane. */
@@ -386,23 +388,11 @@ export class LinkSession implements Session {
       this.#senders.some((sender) => sender.queuedBytes > 0 || sender.hasLost);
   }
 
-  /**
-   * Sends a pending acknowledgement in the next turn of the event loop, unless it has been piggybacked on
-   * outgoing data by then.
-   */
-  #acknowledgeSoon(): void {
-    if (this.#recovery !== undefined) this.#armRecovery(this.#recovery);
-    if (!this.#packer.ackOwed) return;
-    this.#ackTimer ??= this.#node.clock.timer(0, () => {
-      this.#ackTimer = undefined;
-      if (this.#packer.ackOwed) this.#flush();
-    });
-  }
-
+  /** Sends the frames, datagrams and acknowledgements of this turn together, at its end. */
   #scheduleFlush(): void {
     if (this.#flushScheduled || this.#space === undefined) return;
     this.#flushScheduled = true;
-    queueMicrotask(() => {
+    Scheduler.of(this.#node.clock).atTurnEnd("links", () => {
       this.#flushScheduled = false;
       this.#flush();
     });

@@ -3,8 +3,9 @@ import { reasonOf } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { NONE } from "../lib/id_index.ts";
 import type { Logger } from "../lib/logger.ts";
+import { type Job, Scheduler } from "../load/scheduler.ts";
 import { ChangeLog } from "./log.ts";
-import { SWEEP_SLOTS_PER_TURN, VERIFY_SLOTS_PER_CALL } from "./options.ts";
+import { SWEEP_SLOTS, VERIFY_SLOTS_PER_CALL } from "./options.ts";
 import { HybridClock, STAMP_MAX } from "./stamp.ts";
 import { ClaimTable, type Owner, type WinnerChange } from "./table.ts";
 import type { OwnerState } from "./wire.ts";
@@ -35,6 +36,7 @@ export class Claims {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #listeners = new Set<(change: WinnerChange) => void>();
+  #isStopped = false;
   #sweeping: Timer | undefined;
 
   constructor({ nodeId, clock, logger, seed, clockSkewMaxMs }: ClaimsOptions) {
@@ -106,8 +108,14 @@ export class Claims {
   sweepLater(): void {
     this.#sweeping ??= this.#clock.timer(0, () => {
       this.#sweeping = undefined;
-      if (!this.table.sweep(SWEEP_SLOTS_PER_TURN, (change) => this.changed(change))) this.sweepLater();
+      Scheduler.of(this.#clock).run("closing", this.#sweep(), this);
     });
+  }
+
+  *#sweep(): Job {
+    while (!this.#isStopped && !this.table.sweep(SWEEP_SLOTS, (change) => this.changed(change))) {
+      yield SWEEP_SLOTS;
+    }
   }
 
   /**
@@ -119,6 +127,7 @@ export class Claims {
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#sweeping?.cancel();
     this.#sweeping = undefined;
   }

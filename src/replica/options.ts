@@ -41,10 +41,7 @@ export const LOG_FRAMES_MAX = 32_768;
  * from the oldest snapshots.
  */
 export const UNFINISHED_SNAPSHOTS_MAX = 8;
-/**
- * How many slots of the table are searched for dropped claims in one turn of the event loop. This takes a
- * few ms.
- */
-export const SWEEP_SLOTS_PER_TURN = 8_192;
 /** How many slots of the table one call of `verify()` checks. This takes about 10 ms. */
 export const VERIFY_SLOTS_PER_CALL = 65_536;
+/** How many slots of the table are searched for dropped claims in one part of the sweep. */
+export const SWEEP_SLOTS = 2_048;

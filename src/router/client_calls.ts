@@ -1,7 +1,7 @@
 import { encodeRequest, type ReplyFrame, SENDER_BYTES, TOPIC } from "../client_protocol.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deadlines } from "../lib/deadlines.ts";
+import { Deadlines } from "../load/deadlines.ts";
 import type { RouterOptions } from "./contract.ts";
 import type { Done, Message } from "./delivery.ts";
 

@@ -1,7 +1,7 @@
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { ReplyData } from "../client_protocol.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
-import type { Deadline } from "../lib/deadlines.ts";
+import type { Deadline } from "../load/deadlines.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Outcome } from "../lib/outcome.ts";
 import { mayBeLonger, utf8Length } from "../lib/utf8_length.ts";

@@ -2,7 +2,7 @@ import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deadlines } from "../lib/deadlines.ts";
+import { Deadlines } from "../load/deadlines.ts";
 import { arrived, type Outcome, OUTCOMES } from "../lib/outcome.ts";
 import { FRAME_TARGETS_MAX, type RouterOptions } from "./contract.ts";
 import { type Answer, type Call, CALL_OVERHEAD_BYTES, type Carrier, type Delivery } from "./delivery.ts";

@@ -19,7 +19,6 @@ import { describeThrown, type ErrorCode, FlotillaError, knownErrorCode, shown } 
 import type { Unsubscribe } from "../lib/events.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
 import { utf8Length } from "../lib/utf8_length.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
@@ -32,6 +31,7 @@ import {
 } from "../link/contract.ts";
 import { type Frame, FrameQueue } from "../link/frame_queue.ts";
 import { Requests } from "../link/requests.ts";
+import type { Callbacks, CallOutcome } from "../load/callbacks.ts";
 import { deliveryOf } from "./checks.ts";
 import type { DeliverOptions, Joined, RouterOptions } from "./contract.ts";
 import { asText } from "./frames.ts";
@@ -75,7 +75,7 @@ export interface NodeRequestsContext {
   readonly options: Pick<RouterOptions, "deliveryTimeoutMs" | "waitingBytesMax">;
   readonly joined: Joined;
   /** Spreads a burst of handler calls over several turns of the event loop. If omitted, handlers run at once. */
-  readonly calls?: PacedCalls;
+  readonly calls?: Callbacks;
 }
 
 /** A validated request. */

@@ -24,9 +24,6 @@ import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
-import { LoopPauses } from "../lib/loop_pauses.ts";
-import { type CallOutcome, PacedCalls } from "../lib/paced_calls.ts";
-import { NEEDS_IDLE_TIME, TurnPauses } from "../lib/server_clock.ts";
 import { ByteReader, ByteWriter } from "../lib/varint.ts";
 import {
   CONTROL,
@@ -39,6 +36,9 @@ import {
 } from "../link/contract.ts";
 import { FrameQueue } from "../link/frame_queue.ts";
 import { Requests } from "../link/requests.ts";
+import { Callbacks, type CallOutcome } from "../load/callbacks.ts";
+import { openAccount } from "../load/ledger.ts";
+import { type Job, Scheduler } from "../load/scheduler.ts";
 import { deliveryOf } from "./checks.ts";
 import {
   type Joined,
@@ -58,16 +58,11 @@ const HEAD_BYTES_MAX = 2_048;
 /** The maximum number of unanswered publications per node. Further ones are sent without waiting for an answer. */
 const UNANSWERED_MAX = 10_000;
 /**
- * Once this many copies have gone to outboxes in one turn of the event loop, further publications wait. Otherwise, a
- * burst of short publications in a large channel would block the node for many seconds.
- */
-const TURN_COPIES = 40_000;
-/**
  * Once this many bytes were published to local clients in one turn, `publish()` pauses before it resolves.
  * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
  */
 const TURN_BYTES = 131_072;
-/** How often a waiting publication checks whether it can continue, in ms. */
+/** How often a publication that waits for memory checks whether it can continue, in ms. */
 const PAUSE_MS = 1;
 /**
  * Publications may use the memory reserve while they hold less than 1/16 of the memory budget, which is half of the
@@ -106,8 +101,11 @@ type ResolvedAddress = { readonly audience: string; readonly except: string; rea
 /** A connection of this node that gets a message. */
 export type Recipient = Pick<LocalConnection, "connectionId" | "outbox">;
 
-/** Passes a message to its recipients. Returns undefined if the caller must try again later. */
-type Attempt = () => Published | undefined;
+/**
+ * Passes a message to its recipients. `result` is undefined if some must wait for memory. `steps` is the number of
+ * copies.
+ */
+type Attempt = (isBehind: boolean) => { readonly result: Published | undefined; readonly steps: number };
 
 interface Queued {
   readonly attempt: Attempt;
@@ -135,7 +133,6 @@ export interface PublisherContext {
 
 export class Publisher implements LinkService {
   readonly #context: PublisherContext;
-  readonly #turnPauses: TurnPauses;
   /** Tracks the publications for which a peer has not yet reported its delivery result. */
   readonly #answers: Requests<Published>;
   /** By nodeId. */
@@ -149,28 +146,26 @@ export class Publisher implements LinkService {
   readonly #waiting: ByteBudget;
   /** Counts the memory of all copies that are still in outboxes: see `MEMORY_SHARE`. */
   readonly #share: ByteBudget;
-  readonly #pauses: LoopPauses;
+  readonly #scheduler: Scheduler;
   /** The calls of the application's listeners, grouped by audience. */
-  readonly #listenerCalls: PacedCalls;
+  readonly #listenerCalls: Callbacks;
   readonly #origin: number;
   #lastNumber = 0;
   /** How many times this node has lost a peer that may still be running. */
   #losses = 0;
-  /** How many copies of publications this node has passed to outboxes in the current turn. */
-  #turnCopies = 0;
-  /** The total length of the publications since the current turn's first copy. Each counts only once. */
+  /** The total length of the publications that have gone to local clients in the turn `#turn`. */
   #turnBytes = 0;
+  #turn = -1;
   #stopped = false;
 
   /** Registers the publisher with the links. Must run before the links start. */
   constructor(context: PublisherContext) {
     this.#context = context;
-    this.#turnPauses = new TurnPauses(context.clock);
     this.#answers = new Requests(context.clock, UNANSWERED_MAX);
     this.#waiting = new ByteBudget(context.options.waitingBytesMax);
     this.#share = new ByteBudget(context.memory.bytesMax / MEMORY_SHARE);
-    this.#pauses = new LoopPauses(context.clock);
-    this.#listenerCalls = new PacedCalls(context.clock);
+    this.#scheduler = Scheduler.of(context.clock);
+    this.#listenerCalls = new Callbacks(context.clock, openAccount("listeners"));
     this.#origin = getUint48(unhex(context.links.incarnation), 0);
     context.links.register(PUBLISHER_PORT, this);
   }
@@ -209,8 +204,8 @@ export class Publisher implements LinkService {
       }
     }
     const results = await Promise.all(answers);
-    if (this.#turnBytes >= TURN_BYTES) this.#pauses.pause();
-    await this.#pauses.afterSend();
+    const isTurnFull = this.#turnBytes >= TURN_BYTES && this.#turn === this.#scheduler.turn;
+    await (isTurnFull ? this.#scheduler.nextTurn() : this.#scheduler.pause());
     return {
       connections: results.reduce((sum, { connections }) => sum + connections, 0),
       unknown: lostPeers + results.filter(({ unknown }) => unknown > 0).length,
@@ -379,36 +374,42 @@ export class Publisher implements LinkService {
   #send(copies: Copies, deadline: number): Published | Promise<Published> {
     const attempt = this.#attemptFor(copies, deadline);
     const isFirst = this.#queue.size === 0;
-    const result = isFirst ? attempt() : undefined;
-    if (result !== undefined) return result;
+    if (isFirst && this.#scheduler.isFree) {
+      const { result, steps } = attempt(false);
+      this.#scheduler.spend(steps);
+      if (result !== undefined) return result;
+    }
     const bytes = isFirst ? 0 : copies.bytes + copies.to.head.byteLength + CALL_OVERHEAD_BYTES;
     if (!this.#waiting.take(bytes)) return UNCONFIRMED;
-    if (isFirst) this.#resumeLater();
-    return new Promise((resolve) => this.#queue.pushBack({ attempt, bytes, resolve }));
+    const { promise, resolve } = Promise.withResolvers<Published>();
+    this.#queue.pushBack({ attempt, bytes, resolve });
+    if (isFirst) this.#resume();
+    return promise;
   }
 
-  #resumeLater(): void {
-    const { clock } = this.#context;
-    const wait = (): void => void clock.timer(PAUSE_MS, () => this.#resume());
-    if (NEEDS_IDLE_TIME && this.#turnCopies > 0 && this.#turnPauses.isDue) {
-      void this.#turnPauses.pause().then(wait);
-    } else wait();
-  }
-
-  /** Passes on the queued messages in one loop, so that each socket can send them in one write. */
   #resume(): void {
+    this.#scheduler.run("delivery", this.#passOnQueued(), this);
+  }
+
+  *#passOnQueued(): Job {
+    const { turn } = this.#scheduler;
     for (let first = this.#queue.front(); first !== undefined; first = this.#queue.front()) {
-      const result = first.attempt();
-      if (result === undefined) return this.#resumeLater();
+      const { result, steps } = first.attempt(this.#scheduler.turn !== turn);
+      if (result === undefined) {
+        this.#context.clock.timer(PAUSE_MS, () => this.#resume());
+        return steps;
+      }
       this.#queue.popFront();
       this.#waiting.give(first.bytes);
       first.resolve(result);
+      if (this.#queue.size === 0) return steps;
+      yield steps;
     }
   }
 
   /**
    * Returns a function that queues a message in the recipients' outboxes. If the memory budget for clients is used
-   * up, or if this turn has reached `TURN_COPIES`, the message waits until `deadline` at most.
+   * up, the message waits until `deadline` at most.
    *
    * The budget can run out even if every client reads fast. Sockets send most messages only when the current
    * turn of the event loop ends, and until then every recipient's copy takes memory.
@@ -421,11 +422,11 @@ export class Publisher implements LinkService {
     const copyBytes = copies.bytes + head.byteLength + MESSAGE_MEMORY_BYTES;
     const tally = new Tally(this.#share, copyBytes);
     let remaining: Recipient[] | undefined;
-    return () => {
+    return (isBehind) => {
       const isLate = clock.now() >= deadline;
-      if (this.#turnCopies >= TURN_COPIES) {
-        return isLate ? { connections: tally.accepted, unknown: 1 } : undefined;
-      }
+      // Otherwise, a burst in a large channel could delay all later publications for minutes.
+      if (isLate && isBehind) return { result: { connections: tally.accepted, unknown: 1 }, steps: 1 };
+      let steps = 0;
       let waiting: Recipient[] | undefined;
       // Lists the recipients only once. Otherwise, a client that reconnects before a retry, or during a socket's
       // `send()`, could get the message twice.
@@ -434,7 +435,7 @@ export class Publisher implements LinkService {
         if (connectionId === except) continue;
         const mayUseReserve = this.#share.fits(copyBytes);
         if (waiting === undefined && (memory.makeRoom(copyBytes, mayUseReserve) || isLate)) {
-          if (this.#turnCopies++ === 0) this.#resetAfterTurn();
+          steps++;
           tally.add();
           const copy = copies.for(outbox.sink);
           // Sends without a deadline: the message is already counted as accepted, so it must not expire in
@@ -443,14 +444,19 @@ export class Publisher implements LinkService {
           outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst", mayUseReserve);
         } else (waiting ??= []).push(connection);
       }
-      if (this.#turnCopies > 0) this.#turnBytes += copies.bytes + head.byteLength;
+      if (steps > 0) this.#countInTurn(copies.bytes + head.byteLength);
       remaining = waiting;
-      return waiting === undefined ? { connections: tally.accepted, unknown: tally.unknown } : undefined;
+      const result = waiting === undefined
+        ? { connections: tally.accepted, unknown: tally.unknown }
+        : undefined;
+      return { result, steps };
     };
   }
 
-  #resetAfterTurn(): void {
-    this.#context.clock.timer(0, () => void (this.#turnCopies = this.#turnBytes = 0));
+  #countInTurn(bytes: number): void {
+    const { turn } = this.#scheduler;
+    this.#turnBytes = (turn === this.#turn ? this.#turnBytes : 0) + bytes;
+    this.#turn = turn;
   }
 }
 

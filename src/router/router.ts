@@ -5,12 +5,12 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
-import { LoopPauses } from "../lib/loop_pauses.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { CONTROL, MESSAGES } from "../link/contract.ts";
 import { Requests } from "../link/requests.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import { checkClose, checkId, checkTimeout, deliveryOf, jsonOf } from "./checks.ts";
 import {
   CLOSE_REQUESTS_MAX,
@@ -67,9 +67,7 @@ export class ClusterRouter implements LinkService {
   readonly #flows: Flows;
   /** The close requests that await a peer's answer. The answer is true if the peer had the connection. */
   readonly #closes: Requests<boolean>;
-  readonly #pauses: LoopPauses;
-  /** Separate from `#pauses`, so that a slow loop of sends does not slow down a loop of closes. */
-  readonly #closePauses: LoopPauses;
+  readonly #scheduler: Scheduler;
   #stopped = false;
 
   /** Registers the router with the links. Must run before the links start. */
@@ -80,8 +78,7 @@ export class ClusterRouter implements LinkService {
     this.#local = new LocalDelivery(links.nodeId, directory, clock, this.#options);
     this.#flows = new Flows(directory, this.#local, this.#peers, clock, this.#options);
     this.#closes = new Requests(clock, CLOSE_REQUESTS_MAX);
-    this.#pauses = new LoopPauses(clock);
-    this.#closePauses = new LoopPauses(clock);
+    this.#scheduler = Scheduler.of(clock);
     links.register(ROUTER_PORT, this);
   }
 
@@ -209,7 +206,7 @@ export class ClusterRouter implements LinkService {
     reason: string,
     timeoutMs: number = this.#options.deliveryTimeoutMs,
   ): Promise<boolean> {
-    return this.#closePauses.after(this.#close(connectionId, code, reason, timeoutMs));
+    return this.#scheduler.after(this.#close(connectionId, code, reason, timeoutMs));
   }
 
   async #close(connectionId: string, code: number, reason: string, timeoutMs: number): Promise<boolean> {
@@ -344,7 +341,7 @@ export class ClusterRouter implements LinkService {
   /** Sends a message to its recipients. Calls `resolve` when there is an outcome for every recipient. */
   #send(delivery: Delivery, signal: AbortSignal | undefined, resolve: () => void): void {
     const finished = (): void => {
-      const pause = this.#pauses.afterSend();
+      const pause = this.#scheduler.pause();
       if (pause === undefined) resolve();
       else void pause.then(resolve);
     };

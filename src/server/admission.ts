@@ -116,9 +116,6 @@ export type IdentityCopy =
     readonly original: Identity;
   };
 
-/** Returns the JSON text of an `info`. Throws if the `info` is invalid. */
-type EncodeInfo = (info: unknown) => string | undefined;
-
 /**
  * Throws if `original` lists more than `channelsMax` channels, if one of its getters throws, or if the options of a
  * channel are invalid. Validates nothing else.
@@ -126,16 +123,13 @@ type EncodeInfo = (info: unknown) => string | undefined;
 export function copyIdentity(
   original: Identity,
   channelsMax: number = Infinity,
-  encode: EncodeInfo = (info) => infoOf({ info }),
 ): IdentityCopy {
   const { connectionId, userId, channels, tags, expiresAt } = original;
   return {
     original,
     connectionId,
     userId,
-    channels: isRecord(channels)
-      ? copyChannels(channels, channelsMax, encode)
-      : channels as IdentityCopy["channels"],
+    channels: isRecord(channels) ? copyChannels(channels, channelsMax) : channels as IdentityCopy["channels"],
     tags,
     expiresAt,
   };
@@ -144,7 +138,6 @@ export function copyIdentity(
 function copyChannels(
   channels: Readonly<Record<string, MemberOptions>>,
   max: number,
-  encode: EncodeInfo,
 ): Record<string, Grant> {
   const { length } = Object.keys(channels);
   if (length > max) {
@@ -155,7 +148,7 @@ function copyChannels(
   const grants = new Map<string | undefined, Grant>(), texts = new Map<unknown, string | undefined>();
   return Object.fromEntries(
     Object.entries(channels).map(([name, options]) => {
-      const info = infoIn(name, options, encode, texts);
+      const info = infoIn(name, options, texts);
       const grant = grants.get(info) ?? { info };
       grants.set(info, grant);
       return [name, grant];
@@ -167,13 +160,12 @@ function copyChannels(
 function infoIn(
   channel: string,
   options: MemberOptions,
-  encode: EncodeInfo,
   texts: Map<unknown, string | undefined>,
 ): string | undefined {
   try {
     checkObject(options);
     const { info } = options;
-    if (!texts.has(info)) texts.set(info, encode(info));
+    if (!texts.has(info)) texts.set(info, infoOf({ info }));
     return texts.get(info);
   } catch (cause) {
     throw new FlotillaError("invalid-option", `channel ${shown(channel)}: ${reasonOf(cause)}`, { cause });
@@ -292,8 +284,7 @@ function checked(identity: Identity | null, wished: string | null, serving: Serv
     const fields = { identity: shown(identity), properties: shown(names.join(", ")) };
     return invalid("has none of the expected properties", fields);
   }
-  const { connectionChannelsMax, infoEncoder } = serving.channels;
-  const copy = copyIdentity(identity, connectionChannelsMax, (info) => infoEncoder.encodeNow(info));
+  const copy = copyIdentity(identity, serving.channels.connectionChannelsMax);
   const { connectionId = randomId(serving.random), expiresAt = Infinity } = copy;
   if (!isConnectionId(connectionId)) {
     return invalid("has an invalid connectionId", {

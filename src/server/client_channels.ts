@@ -1,5 +1,4 @@
 import { checkChannelName } from "../channel/contract.ts";
-import { weightOf } from "../channel/request_load.ts";
 import { decodePublish, decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -7,27 +6,26 @@ import { CLOSE } from "../lib/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
 import { OrderedNameMap } from "../lib/name_map.ts";
-import { type Job, PacedJobs } from "../lib/paced_jobs.ts";
+import { Scheduler } from "../load/scheduler.ts";
+import type { TimeShare } from "../load/time_share.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
-import { ANSWER_MS, ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
-import { SAVED_RENEWALS_MAX } from "./expiry.ts";
-import { PeerWaits } from "./peer_waits.ts";
-import { RecentLeaves } from "./recent_leaves.ts";
+import { ANSWER_STEPS, ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
+import { RequestWindow } from "./request_window.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
 
 /** The maximum length of a request that names a channel. A longer one is refused before its name is examined. */
 const REQUEST_CHARACTERS_MAX = 4_096;
+/** What the scheduler counts for a channel of an identity, for a requested subscription, and for leaving a channel. */
+export const JOIN_STEPS = 30;
+const SUBSCRIBE_STEPS = 100;
+const LEAVE_STEPS = 300;
+/** How many channels of a URL or a renewal start together. */
+const BATCH = 16;
 /**
- * How many channels are checked immediately when a client connects with `?channel=` or renews its
- * credentials. The other checks are spread over later turns, because there can be thousands, and
- * `messagesPerSecond` does not limit them.
+ * By how many a client's subscriptions that wait for peers may exceed `connectionChannelsMax`. The links must carry
+ * each change. If one client made changes faster than that, everybody's subscriptions would wait.
  */
-export const UNPACED_CHANNELS = 16;
-/**
- * How many paced jobs one client may have. Each renewal starts a job, so rapid renewals could otherwise fill the
- * node's memory and delay the checks of all clients. An honest client may send all its saved renewals at once.
- */
-const PACED_JOBS_MAX = SAVED_RENEWALS_MAX;
+const SURPLUS_WAITS_MAX = 1_000;
 /** A client can subscribe to this many channels even if the node has reached `nodeSubscriptionsMax`. */
 const OWN_CHANNELS = 16;
 const NODE_IS_FULL = "the node has too many subscriptions (nodeSubscriptionsMax)";
@@ -51,6 +49,8 @@ interface Wish {
   grant?: Grant;
   /** The value of `grant` when the subscription was last updated. */
   applied?: Grant;
+  /** Whether a renewal is about to check the subscription again. */
+  isDue?: boolean;
   /** Set until the latest subscribe request is granted or refused, and resolved at that time. */
   decision?: PromiseWithResolvers<void> | undefined;
 }
@@ -61,29 +61,15 @@ interface EnterOptions {
   /** See `ClientRights.check`. */
   readonly onRefused: OnRefused;
   /** Called when the permission check has ended, whatever its result. */
-  readonly onDecided: () => void;
+  readonly onDecided?: () => void;
   /** See `SubscribeOptions`. */
   readonly confirm: boolean;
 }
-
-/**
- * Starts to subscribe a client to one channel. Calls `onDecided` once the permission check has ended, unless the
- * request is refused without a check. May also wait for the peers to confirm the subscription. Never rejects.
- */
-type Start<Item> = (item: Item, onDecided: () => void) => Promise<void>;
 
 /** A pending check of the right to publish, which the client's publications to one channel share. */
 interface PublishCheck {
   /** Counts one more publication, and returns the result of the check. */
   share(): Promise<unknown>;
-}
-
-/** A client's unanswered requests for the member list of one channel. */
-interface Listings {
-  /** Starts one request per turn of the event loop. */
-  readonly turns: PacedJobs;
-  /** Resolves when the latest request has been answered. */
-  readonly done: Promise<void>;
 }
 
 /** Handles one client's channel requests, such as subscribing and publishing. */
@@ -93,23 +79,15 @@ export class ClientChannels {
   readonly #userId: string | null;
   readonly #sink: ConnectionSink;
   readonly #rights: ClientRights;
+  readonly #scheduler: Scheduler;
+  readonly #window: RequestWindow;
   /**
    * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
    * memory.
    */
   #publishChecks: OrderedNameMap<PublishCheck> | undefined;
-  /** The pending member-list requests, by channel. Created on first use. */
-  #listings: OrderedNameMap<Listings> | undefined;
-  /**
-   * Throttles repeated joining and leaving. Created when the client first leaves a channel, to save memory.
-   */
-  #leaves: RecentLeaves | undefined;
-  /** Created on first use. */
-  #peerWaits: PeerWaits | undefined;
-  /** The total weight of this client's unanswered requests: see `weightOf()`. */
-  #openWeight = 0;
-  /** The number of this client's jobs that are still in the node's queue: see `#paced()`. */
-  #pacedJobs = 0;
+  /** For each channel, resolves when the latest request for its members has been answered. Created on first use. */
+  #listings: OrderedNameMap<Promise<void>> | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -129,6 +107,8 @@ export class ClientChannels {
     this.#userId = identity.userId ?? null;
     this.#sink = sink;
     this.#rights = new ClientRights(serving, authorize, connectionId, identity);
+    this.#scheduler = Scheduler.of(serving.clock);
+    this.#window = new RequestWindow(serving.channels.requestBudget);
   }
 
   /**
@@ -136,60 +116,34 @@ export class ClientChannels {
    * fails.
    */
   subscribeInitially(inIdentity: readonly string[], inUrl: readonly string[]): void {
-    // `RequestLoad` does not count the identity's channels. If they waited for a slow peer, a client could fill this
+    // The window does not count the identity's channels. If they waited for a slow peer, a client could fill this
     // node's memory by reconnecting.
     for (const channel of inIdentity) {
       void this.#closeIfFailed(this.subscribe(channel, false, { confirm: false }));
     }
-    void this.#paced(inUrl, (channel, onDecided) => {
-      const subscription = this.#subscribeCounted(channel);
-      void this.#subscribed.get(channel)?.decision?.promise.then(onDecided);
-      return this.#closeIfFailed(subscription);
-    });
+    const subscribe = (channel: string): Promise<void> =>
+      this.#closeIfFailed(this.#subscribeCounted(channel, false, 0));
+    void this.#startEach(inUrl, this.#rights.requests, SUBSCRIBE_STEPS, subscribe);
   }
 
   /**
-   * Calls `start` for each channel, spread over turns of the event loop, and waits for all results. Skips the
-   * remaining channels once the client has ended.
+   * Calls `start` for one item after the other, as fast as `share` allows, and waits for all results. Skips the
+   * remaining items once the client has ended. `start` must not reject.
    */
-  async #paced<Item>(items: readonly Item[], start: Start<Item>): Promise<void> {
-    const results = items.slice(0, UNPACED_CHANNELS).map((item) => start(item, () => {}));
-    const rest = items.slice(UNPACED_CHANNELS);
-    if (rest.length > 0) {
-      if (++this.#pacedJobs > PACED_JOBS_MAX) this.#close(CLOSE.internal, "the node is overloaded");
-      await new Promise<void>((resolve) => {
-        this.#serving.channels.paceSubscriptions(this.#startEach(rest, start, results, resolve));
-      });
-      this.#pacedJobs--;
+  async #startEach<Item>(
+    items: readonly Item[],
+    share: TimeShare,
+    steps: number,
+    start: (item: Item) => Promise<void>,
+  ): Promise<void> {
+    const results: Promise<void>[] = [];
+    for (let at = 0; at < items.length; at += BATCH) {
+      const batch = items.slice(at, at + BATCH);
+      const pause = this.#scheduler.admit("request", share, steps * batch.length);
+      if (pause !== undefined) await pause;
+      for (const item of batch) if (!this.#hasEnded) results.push(start(item));
     }
     await Promise.all(results);
-  }
-
-  /**
-   * Starts one check per step, and adds its promise to `results`. While calls of `authorize` are queued, the job keeps
-   * at most `UNPACED_CHANNELS` checks pending. Otherwise, the waiting checks would overload the node.
-   */
-  *#startEach<Item>(
-    items: readonly Item[],
-    start: Start<Item>,
-    results: Promise<void>[],
-    done: () => void,
-  ): Job {
-    const { authorizeCalls } = this.#serving.channels;
-    let pending = 0;
-    for (const item of items) {
-      while (pending >= UNPACED_CHANNELS && authorizeCalls.isBehind && !this.#hasEnded) yield 1;
-      if (this.#hasEnded) break;
-      const decision = Promise.withResolvers<void>();
-      const result = start(item, decision.resolve);
-      results.push(result);
-      pending++;
-      // A check counts as pending only until it is granted or refused. `result` also waits for all peers to confirm
-      // the subscription, which takes seconds if a peer has crashed.
-      void Promise.race([decision.promise, result]).then(() => pending--);
-      yield 1;
-    }
-    done();
   }
 
   async #closeIfFailed(subscription: Promise<void>): Promise<void> {
@@ -216,7 +170,7 @@ export class ClientChannels {
         const { channel, presence } = decodeSubscribe(textOf(data));
         checkChannelName(channel);
         // Avoids `await`: a suspended function takes memory, and an unresponsive peer can delay the reply for seconds.
-        return this.#subscribeCounted(channel, presence).then(emptyReply);
+        return this.#subscribeCounted(channel, presence, SUBSCRIBE_STEPS).then(emptyReply);
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
@@ -231,16 +185,14 @@ export class ClientChannels {
   }
 
   /**
-   * Calls `handle`, and counts the request in `RequestLoad` until it has finished. `length` is the length of the
+   * Calls `handle`, and counts the request in the window until it has finished. `length` is the length of the
    * request's payload. If the node is overloaded, rejects with `backpressure` instead.
    *
    * Only subscriptions pass `onRefused`. Their refusal has the code `handler-failed`, as if `authorize` had timed
    * out, so that clients try again later. `backpressure` would mean that the client is in too many channels.
    */
   async #counted<Reply>(length: number, handle: () => Promise<Reply>, onRefused?: OnRefused): Promise<Reply> {
-    const { requestLoad, answerJobs } = this.#serving.channels;
-    const weight = weightOf(length);
-    if (!requestLoad.take(weight, this.#openWeight)) {
+    if (!this.#window.take(length)) {
       this.#serving.countRejection("too-many");
       const error = new FlotillaError(
         onRefused === undefined ? "backpressure" : "handler-failed",
@@ -249,15 +201,10 @@ export class ClientChannels {
       onRefused?.(error);
       throw error;
     }
-    this.#openWeight += weight;
-    // A request needs up to two answers of `authorize`. Adds their cost to the next turn's budget, so that the queue
-    // keeps up with a burst of requests.
-    answerJobs.extend(2 * ANSWER_MS);
     try {
       return await handle();
     } finally {
-      this.#openWeight -= weight;
-      requestLoad.give(weight);
+      this.#window.give(length);
     }
   }
 
@@ -265,13 +212,13 @@ export class ClientChannels {
    * Like `subscribe()`, but within the node's limits. A full node refuses with the same code as an overloaded
    * one: see `#counted()`.
    */
-  #subscribeCounted(channel: string, presence = false): Promise<void> {
+  #subscribeCounted(channel: string, presence: boolean, steps: number): Promise<void> {
     const isExtra = this.#isExtra(channel);
     if (this.#serving.channels.isFull && isExtra) return Promise.reject(this.#refuse(channel, NODE_IS_FULL));
     // A refusal also unsubscribes the client, because the SDK then considers itself unsubscribed.
     return this.#counted(
       channel.length,
-      () => this.subscribe(channel, presence, { isExtra }),
+      () => this.subscribe(channel, presence, { isExtra, steps }),
       (error) => this.#unsubscribeAfter(error, channel),
     );
   }
@@ -305,14 +252,13 @@ export class ClientChannels {
     this.#hasEnded = true;
     // A slow handler may keep the closed connection in memory.
     this.#subscribed.clear();
-    this.#leaves?.clear();
-    this.#peerWaits?.abandon();
+    this.#window.abandon();
     this.#rights.ended();
   }
 
   /**
    * Answers this client's request for a channel's member list. Requests for the same channel are answered one
-   * per turn of the event loop. A reply may have megabytes, so answering a burst of requests at once would
+   * after the other. A reply may have megabytes, so answering a burst of requests at once would
    * block the node and fill its memory.
    */
   async #membersInTurn(channel: string): Promise<string> {
@@ -324,25 +270,18 @@ export class ClientChannels {
     // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
     // is checked again before it is answered.
     await checkRight();
-    const listings = this.#listings ??= new OrderedNameMap<Listings>();
-    const earlier = listings.get(channel);
-    // With `await sleep(clock, 0)` instead, the timers would not form a chain: see `serverClock`.
-    const turns = earlier?.turns ?? new PacedJobs(this.#serving.clock, 1);
-    const turn = async (): Promise<void> => {
-      if (!this.#hasEnded) await turns.spend(1);
-    };
-    const isRepeat = earlier !== undefined;
-    const ready = earlier?.done.then(turn).then(checkRight) ?? turn();
-    const list = ready.then(() => this.#members(channel, isRepeat));
+    const listings = this.#listings ??= new OrderedNameMap<Promise<void>>();
+    const ready = listings.get(channel)?.then(checkRight) ?? Promise.resolve();
+    const list = ready.then(() => this.#members(channel));
     const forget = (): void => {
-      if (listings.get(channel)?.done === done) listings.delete(channel);
+      if (listings.get(channel) === done) listings.delete(channel);
     };
     const done = list.then(forget, forget);
-    listings.set(channel, { turns, done });
+    listings.set(channel, done);
     return await list;
   }
 
-  async #members(channel: string, isRepeat: boolean): Promise<string> {
+  async #members(channel: string): Promise<string> {
     const checkConnected = (): void => {
       if (!this.#hasEnded) return;
       throw new FlotillaError(
@@ -352,18 +291,25 @@ export class ClientChannels {
     };
     checkConnected();
     const { channels } = this.#serving;
-    return await channels.membersJson(this.#connectionId, this.#sink, channel, checkConnected, isRepeat);
+    return await channels.membersJson(
+      this.#connectionId,
+      this.#sink,
+      channel,
+      this.#rights.requests,
+      checkConnected,
+    );
   }
 
   /**
    * Subscribes the client to `channel` if the client is authorized. If the most recent call for a channel
    * fails, the client also loses its existing subscription to that channel. For `isExtra`, see `Wish`.
-   * For `confirm`, see `SubscribeOptions`.
+   * For `confirm`, see `SubscribeOptions`. With `steps`, the call first waits for that much of the client's time.
    */
   async subscribe(
     channel: string,
     presence = false,
-    { isExtra = false, confirm = true }: { isExtra?: boolean; confirm?: boolean } = {},
+    { isExtra = false, confirm = true, steps = 0 }: { isExtra?: boolean; confirm?: boolean; steps?: number } =
+      {},
   ): Promise<void> {
     checkChannelName(channel);
     const wish = this.#wishFor(channel);
@@ -382,7 +328,7 @@ export class ClientChannels {
       this.#unsubscribeAfter(error, channel);
     };
     try {
-      const pause = this.#leaves?.pauseFor(channel);
+      const pause = steps === 0 ? undefined : this.#scheduler.admit("request", this.#rights.requests, steps);
       await this.#enter(channel, wish, { pause, onRefused: undo, onDecided, confirm });
     } catch (thrown) {
       undo(thrown);
@@ -408,10 +354,11 @@ export class ClientChannels {
       wish.grant = await this.#rights.check("subscribe", channel, onRefused);
       if (presence) {
         await this.#rights.check("presence", channel, onRefused);
-        await this.#serving.channels.paceWatch(this.#sink, channel, () => this.#isWanted(channel, wish));
+        const steps = this.#isWanted(channel, wish) ? this.#serving.channels.watchSteps(channel) : 0;
+        if (steps > 0) await this.#scheduler.admit("request", this.#rights.requests, steps);
       }
     } finally {
-      onDecided();
+      onDecided?.();
     }
     if (!this.#isWanted(channel, wish)) return;
     const info = newInfoOf(wish);
@@ -423,7 +370,8 @@ export class ClientChannels {
     // A renewal has `confirm` set to false, but it can complete a subscribe request that is still pending. The limit on
     // waits for peers must also apply to such a request.
     const isRequested = confirm || (isNew && !this.#rights.isGiven(channel));
-    if (isChange && isRequested && this.#peerWaits?.isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
+    const isFull = this.#window.unconfirmed >= channels.connectionChannelsMax + SURPLUS_WAITS_MAX;
+    if (isChange && isRequested && isFull) throw this.#refuse(channel, TOO_MANY_WAITS);
     const confirmed = channels.subscribe(this.#connectionId, this.#sink, channel, {
       info,
       presence,
@@ -432,7 +380,7 @@ export class ClientChannels {
     wish.applied = wish.grant;
     if (!confirm) return;
     // Does not await, to save memory: see `Audiences.confirmed`.
-    return (this.#peerWaits ??= new PeerWaits(channels.requestLoad)).until(confirmed);
+    return this.#window.until(confirmed);
   }
 
   /** Returns false if the client has unsubscribed, been removed or ended while its request was waiting. */
@@ -451,9 +399,10 @@ export class ClientChannels {
   /** Ends the client's subscription. If `isFinal` is false, the `leave` event waits for the grace period. */
   #unsubscribe(channel: string, isFinal = true): void {
     this.#subscribed.delete(channel);
-    const { channels, clock } = this.#serving;
+    const { channels } = this.#serving;
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
-    (this.#leaves ??= new RecentLeaves(clock)).add(channel);
+    // Charges for the joining, too. If joining cost at once, a reconnect to many large channels would have to wait.
+    this.#rights.requests.charge(LEAVE_STEPS + channels.presenceSteps(channel));
   }
 
   /** See `ConnectionSink.removedFrom`. */
@@ -490,15 +439,20 @@ export class ClientChannels {
     // Rechecks the existing subscriptions before adding new ones, so that revoked subscriptions no longer
     // count towards the subscription limit.
     for (const wishes of [earlier, added]) {
-      await this.#paced(
-        wishes,
-        ({ channel, wish }, onDecided) => this.#enterOrRevoke(channel, wish, onDecided),
+      // A check that an earlier renewal has not started yet will use the new credentials, too.
+      const due = wishes.filter(({ wish }) => wish.isDue !== true);
+      for (const { wish } of due) wish.isDue = true;
+      await this.#startEach(
+        due,
+        this.#rights.rechecks,
+        JOIN_STEPS,
+        ({ channel, wish }) => this.#enterOrRevoke(channel, wish),
       );
     }
   }
 
-  async #enterOrRevoke(channel: string, wish: Wish, onDecided: () => void): Promise<void> {
-    if (this.#hasEnded) return;
+  async #enterOrRevoke(channel: string, wish: Wish): Promise<void> {
+    wish.isDue = false;
     const revoke: OnRefused = (error) => {
       // The subscription may have ended while `authorize` was deciding. Calling `revoke()` now could end a
       // newer subscription, such as one made with `add()`.
@@ -507,8 +461,7 @@ export class ClientChannels {
       else if (!this.#hasEnded) this.#close(CLOSE.internal, reasonOf(error));
     };
     // Does not wait for the peers, because a silent peer would delay the channels that the renewal adds.
-    const enter = (): Promise<void> =>
-      this.#enter(channel, wish, { onRefused: revoke, onDecided, confirm: false });
+    const enter = (): Promise<void> => this.#enter(channel, wish, { onRefused: revoke, confirm: false });
     await this.#counted(0, enter, revoke).catch((thrown) => {
       // `backpressure` means that the client is in too many channels. It is logged, because a renewal has no reply
       // that could report it. Other errors need no action: `revoke` has handled them, or the connection is closed.
@@ -537,8 +490,8 @@ export class ClientChannels {
     const start = (): Promise<unknown> =>
       this.#rights.check("publish", channel, undefined, () => publications);
     // If the right is cached, `start()` does not wait. All waiting publications would then start in one turn.
-    const pace = (): Promise<void> =>
-      this.#serving.channels.answerJobs.spend(publications * ANSWER_MS, this.#rights);
+    const pace = (): Promise<void> | undefined =>
+      this.#scheduler.admit("request", this.#rights, publications * ANSWER_STEPS);
     const result = this.#subscribed.get(channel)?.decision?.promise.then(pace).then(start) ?? start();
     checks.set(channel, {
       share() {

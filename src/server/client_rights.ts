@@ -1,8 +1,10 @@
 import { checkChannelName, type MemberOptions } from "../channel/contract.ts";
-import type { EncodedInfo } from "../channel/member_info.ts";
+import { infoOf } from "../channel/member_info.ts";
 import { describeThrown, FlotillaError, hasCode, shown } from "../lib/errors.ts";
 import { saltedKey } from "../lib/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
+import { type Owner, Scheduler } from "../load/scheduler.ts";
+import { STEPS_PER_MS, TimeShare } from "../load/time_share.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
@@ -19,9 +21,9 @@ const OWN_BYTES = 64 * RIGHT_BYTES;
  */
 const STALE_ANSWERS_MAX = 10;
 
-/** The cost of one `authorize` answer in the per-turn budget of `answerJobs`, in ms. */
-export const ANSWER_MS = 0.01;
-/** The result of `#inTurn()` if it did not call `authorize`, because the client or the node has stopped. */
+/** What a call of `authorize`, and its answer, each count for the scheduler. */
+export const ANSWER_STEPS = 20;
+/** The result of `#inTurn()` if it did not call `authorize`, because the client has ended. */
 const SKIPPED = Symbol();
 
 type Action = ChannelAccess["action"];
@@ -32,7 +34,12 @@ export type OnRefused = (error: unknown) => void;
  * The outcome of an `authorize` call. Holds no reference to the answer, which can take megabytes. For a refusal,
  * `wrongAnswer` is undefined if the answer was falsy. Otherwise, it describes the invalid answer for the log.
  */
-type Verdict = EncodedInfo | typeof SKIPPED | { readonly wrongAnswer: string | undefined };
+type Verdict =
+  | { readonly text: string | undefined }
+  // Not the error itself: on V8, its stack trace would keep the `info` in memory.
+  | { readonly error: Pick<FlotillaError, "code" | "message"> }
+  | typeof SKIPPED
+  | { readonly wrongAnswer: string | undefined };
 
 const NO_INFO: Verdict = { text: undefined };
 
@@ -52,6 +59,13 @@ interface WaitingChecks {
 
 /** Checks one client's channel permissions. Calls `authorize` and caches the rights that it grants. */
 export class ClientRights {
+  /** The time for the client's requests. */
+  readonly requests: TimeShare;
+  /**
+   * The time for checking its subscriptions again. If they waited behind its requests, a client could keep a revoked
+   * subscription by sending many.
+   */
+  readonly rechecks: TimeShare;
   readonly #serving: Serving;
   readonly #authorize: RouteOptions["authorize"];
   readonly #connectionId: string;
@@ -79,6 +93,8 @@ export class ClientRights {
     connectionId: string,
     identity: IdentityCopy,
   ) {
+    this.requests = new TimeShare(serving.clock);
+    this.rechecks = new TimeShare(serving.clock);
     this.#serving = serving;
     this.#authorize = authorize;
     this.#connectionId = connectionId;
@@ -106,6 +122,8 @@ export class ClientRights {
   /** Must be called when the client's socket has closed. From then on, no rights are cached. */
   ended(): void {
     this.#hasEnded = true;
+    this.requests.end();
+    this.rechecks.end();
     this.#forgetAll();
   }
 
@@ -286,19 +304,16 @@ export class ClientRights {
   async #inTurn(action: Action, channel: string, decide: () => unknown): Promise<unknown> {
     const { clock, channels } = this.#serving;
     const recentUntil = clock.now() + DECISION_MS_MAX;
-    let answer: unknown = SKIPPED;
-    const run = (): void => {
-      const isWanted = !this.#hasEnded || (action === "publish" && clock.now() < recentUntil);
-      if (isWanted) answer = new Promise((resolve) => resolve(decide()));
-    };
     // The application's code must not run before the caller has cached the pending right.
     await Promise.resolve();
-    const call = { run, bytes: 0, deadline: Infinity };
-    // Rechecks of existing subscriptions have their own queue. Otherwise, a client could keep a revoked
-    // subscription longer by sending many other requests.
-    const isRecheck = action !== "publish" && channels.isSubscribed(this.#connectionId, channel);
-    const group = `${isRecheck ? "recheck" : "request"} ${this.#connectionId}`;
-    await channels.authorizeCalls.add(group, call);
+    const isRecheck = channels.isSubscribed(this.#connectionId, channel);
+    // Publications wait only while others do.
+    const owner: Owner = action === "publish" ? this : isRecheck ? this.rechecks : this.requests;
+    const { answer } = await Scheduler.of(clock).call("request", owner, () => {
+      const isWanted = !this.#hasEnded || (action === "publish" && clock.now() < recentUntil);
+      const answer = isWanted ? new Promise((resolve) => resolve(decide())) : SKIPPED;
+      return { result: { answer }, steps: ANSWER_STEPS };
+    });
     return answer === SKIPPED ? answer : withDeadline(clock, () => answer, { unref: true });
   }
 
@@ -307,15 +322,15 @@ export class ClientRights {
    * out together, or are granted together.
    */
   #paceAnswer(requests = (): number => 1): Promise<void> {
-    const { answerJobs } = this.#serving.channels;
-    return answerJobs.call(() => ({ result: undefined, cost: requests() * ANSWER_MS }), this);
+    return Scheduler.of(this.#serving.clock)
+      .call("request", this, () => ({ result: undefined, steps: requests() * ANSWER_STEPS }));
   }
 
   /**
    * Interprets an answer of `authorize`, and encodes its `info`. Runs before `#paceAnswer()`, so that an oversized
    * `info` does not stay in memory behind other answers.
    */
-  #verdictOf(action: Action, answer: unknown): Verdict | Promise<Verdict> {
+  #verdictOf(action: Action, answer: unknown): Verdict {
     if (answer === true) return NO_INFO;
     if (answer === SKIPPED) return SKIPPED;
     // Checks for `info` first, because listing the properties of a large object is slow.
@@ -324,7 +339,15 @@ export class ClientRights {
     }
     const { info } = answer as MemberOptions;
     if (action !== "subscribe" || this.#hasEnded) return NO_INFO;
-    return this.#serving.channels.infoEncoder.encode(info, this, () => !this.#hasEnded);
+    const { clock } = this.#serving, startedAt = clock.now();
+    try {
+      return { text: infoOf({ info }) };
+    } catch (thrown) {
+      // An oversized `info` can take milliseconds, and a client can ask for it again and again.
+      this.requests.charge((clock.now() - startedAt) * STEPS_PER_MS);
+      const { code, message } = thrown as FlotillaError;
+      return { error: { code, message } };
+    }
   }
 
   /** Logs that `authorize` threw or timed out, and returns the error to send to the client. */

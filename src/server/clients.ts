@@ -23,6 +23,7 @@ import { distinctNames } from "../lib/name_map.ts";
 import type { Socket, SocketEvents } from "../lib/socket.ts";
 import { isLonger } from "../lib/utf8_length.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import { hostAndPort } from "./address.ts";
 import {
   type Admission,
@@ -32,7 +33,7 @@ import {
   originAllowed,
   remedyForOrigin,
 } from "./admission.ts";
-import { asChannelError, ClientChannels, UNPACED_CHANNELS } from "./client_channels.ts";
+import { asChannelError, ClientChannels, JOIN_STEPS } from "./client_channels.ts";
 import type { OpenSocket, RemoteAddress, UpgradeOptions } from "./contract.ts";
 import { errorResponse } from "./errors.ts";
 import { Expiry } from "./expiry.ts";
@@ -107,23 +108,19 @@ export function clientRoute(
       identify(request, context.remote, serving, options.authenticate);
     const closeCount = serving.channels.recentCloses.count;
     const admission = await identifyIn(c.req.raw);
-    // A stalled `authenticate` may answer thousands of clients together, and their first subscriptions start at once.
-    const subscriptions = admission.admitted ? firstSubscriptions(admission.identity, c.req.url, isSdk) : 0;
-    if (subscriptions > 0) await serving.channels.paceOpen(subscriptions);
+    // A stalled `authenticate` may answer thousands of clients together, and they enter their identity's channels at once.
+    const subscriptions = admission.admitted ? Object.keys(admission.identity.channels ?? {}).length : 0;
+    // All handshakes have one owner, so that a crowd of them cannot delay a renewal until the credentials expire.
+    const scheduler = Scheduler.of(serving.clock);
+    if (subscriptions > 0) await scheduler.admit("request", serving, subscriptions * JOIN_STEPS);
     const identifyAgain = (request: Request): Promise<Admission> =>
-      identifyIn(request).finally(() => serving.channels.paceRenewal(UNPACED_CHANNELS));
+      identifyIn(request).finally(() => scheduler.admit("request", request, JOIN_STEPS));
     const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
     return upgrade(c, opener(cluster, options, admission, arrival, identifyAgain), {
       ...socketOptions(arrival),
       protocol,
     });
   };
-}
-
-/** Returns how many subscriptions of a client start as soon as its socket opens. */
-function firstSubscriptions({ channels = {} }: IdentityCopy, url: string, isSdk: boolean): number {
-  const inUrl = isSdk ? 0 : channelsIn(url)?.length ?? 0;
-  return Object.keys(channels).length + Math.min(inUrl, UNPACED_CHANNELS);
 }
 
 /**

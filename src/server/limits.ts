@@ -1,6 +1,6 @@
 import { given } from "../lib/given.ts";
-import { memoryBytes } from "../lib/memory.ts";
 import { checkOptions, type OptionRules, whole } from "../lib/option_rules.ts";
+import { defaultBytes } from "../load/ledger.ts";
 
 /**
  * The limits for the clients of a server: how many may connect, and how much they may send. `false` switches a
@@ -31,8 +31,7 @@ export interface ServerLimits {
   readonly newConnectionsPerSecond?: number | false | undefined;
   /**
    * The maximum number of messages per second from each client. The server throttles a faster client by
-   * delaying its messages. Under overload, the server lowers the limit, but never below 1% of this value.
-   * Default 10,000.
+   * delaying its messages. Default 10,000.
    */
   readonly messagesPerSecond?: number | false | undefined;
   /**
@@ -47,7 +46,7 @@ export interface ServerLimits {
   /**
    * The memory limit for unfinished (partially received) messages, in bytes. When it is exceeded, the client
    * with the oldest unfinished message is closed with 1008. Has no effect on Bun, with `Deno.serve`
-   * and with `acceptor()`. Default 128 MiB.
+   * and with `acceptor()`. Default: a sixteenth of the memory, but at most 128 MiB, and at least twice `messageBytes`.
    *
    * While a client sends a message, either the next 16 KiB or the end of the message must arrive within
    * `heartbeatTimeoutMs`. Where this limit has no effect, the whole message must arrive within that time.
@@ -92,9 +91,9 @@ const DEFAULTS: ResolvedLimits = {
   messagesPerSecond: 10_000,
   bytesPerSecond: 16 * 1_048_576,
   messageBytes: 1_048_576,
-  unfinishedBytes: 128 * 1_048_576,
-  backlogBytes: Math.min(Math.floor(memoryBytes() / 16), 128 * 1_048_576),
-  unhandledBytes: Math.min(Math.floor(memoryBytes() / 8), 512 * 1_048_576),
+  unfinishedBytes: defaultBytes("unfinished"),
+  backlogBytes: defaultBytes("backlog"),
+  unhandledBytes: defaultBytes("unhandled"),
 };
 
 const wholeNumber = whole(1, Number.MAX_SAFE_INTEGER);
@@ -122,5 +121,10 @@ const RULES: OptionRules<ServerLimits> = {
 export function resolveLimits(limits: ServerLimits = {}): ResolvedLimits {
   checkOptions<ServerLimits>(limits, RULES);
   const entries = Object.entries(given(limits));
-  return { ...DEFAULTS, ...Object.fromEntries(entries.map(([name, value]) => [name, value || Infinity])) };
+  const unfinishedBytes = Math.max(DEFAULTS.unfinishedBytes, 2 * (limits.messageBytes ?? 0));
+  return {
+    ...DEFAULTS,
+    unfinishedBytes,
+    ...Object.fromEntries(entries.map(([name, value]) => [name, value || Infinity])),
+  };
 }

@@ -1,6 +1,7 @@
 import { briefLogger } from "../lib/brief_logger.ts";
 import { sdkMessageBytesMax } from "../client_protocol.ts";
 import { currentListenOptions, type DeprecatedListenOptions } from "../deprecated/options.ts";
+import { systemClock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { HEARTBEAT_TIMEOUT_MS_DEFAULT } from "../lib/heartbeat.ts";
 import { ipRange } from "../lib/ip_address.ts";
@@ -18,7 +19,6 @@ import {
   whole,
 } from "../lib/option_rules.ts";
 import { isServerRuntime } from "../lib/runtime.ts";
-import { serverClock } from "../lib/server_clock.ts";
 import { PACKET_BYTES_MAX } from "../transport.ts";
 import { TLS_FILES_RULE } from "../lib/tls_files.ts";
 import { hostAndPort, localAddress } from "./address.ts";
@@ -126,7 +126,7 @@ function resolve(written: ListenOptions): ListenSettings {
 /** Applies the defaults. Checks only the `limits`; the caller must have checked all other options. */
 export function clientSettings(
   options: ClientOptions,
-  { clock = serverClock, logger = consoleLogger }: Pick<ListenOptions, "clock" | "logger">,
+  { clock = systemClock, logger = consoleLogger }: Pick<ListenOptions, "clock" | "logger">,
 ): ClientSettings {
   const limits = resolveLimits(options.limits);
   return {

@@ -4,11 +4,10 @@ import type { Clock } from "../lib/clock.ts";
 import { Deque } from "../lib/deque.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { NameMap, OrderedNameMap } from "../lib/name_map.ts";
+import { openAccount } from "../load/ledger.ts";
 
 /** How long a reply is remembered, in milliseconds. */
 const REMEMBER_MS = 60_000;
-/** The maximum total size of cached replies, in bytes. The oldest are evicted first. */
-const REMEMBERED_BYTES_MAX = 33_554_432;
 /** Each reply takes about this much memory in addition to its bytes. */
 const OVERHEAD_BYTES = 512;
 /** A margin for the age that a client reports for a request, because its clock may be coarse. In ms. */
@@ -36,7 +35,8 @@ export class Replies {
   readonly #replies = new NameMap<Remembered>();
   /** The values of `#replies`, oldest first. */
   readonly #byAge = new Deque<Remembered>();
-  #bytes = 0;
+  /** The oldest replies are evicted while this is over its limit. */
+  readonly #account = openAccount("replies");
   /** If a request arrived after this time, its reply is still in `#replies`. */
   #completeSince = Infinity;
   /**
@@ -94,14 +94,14 @@ export class Replies {
     };
     this.#replies.set(id, remembered);
     this.#byAge.pushBack(remembered);
-    this.#bytes += OVERHEAD_BYTES;
+    this.#account.add(OVERHEAD_BYTES);
     void frame.then((reply) => {
       remembered.isAnswered = true;
       remembered.retry?.answer(reply);
       remembered.retry = undefined;
       if (this.#replies.get(id) !== remembered) return;
       remembered.bytes += reply.byteLength;
-      this.#bytes += reply.byteLength;
+      this.#account.add(reply.byteLength);
       // Evicts old replies as soon as this reply's size is known. If eviction waited for the next request,
       // the replies to a burst of requests could fill gigabytes.
       this.#forgetOld();
@@ -121,10 +121,10 @@ export class Replies {
     const oldest = this.#clock.now() - REMEMBER_MS;
     for (let first = this.#byAge.front(); first !== undefined; first = this.#byAge.front()) {
       const { id, at, bytes } = first;
-      if (at > oldest && this.#bytes <= REMEMBERED_BYTES_MAX) return;
+      if (at > oldest && this.#account.used <= this.#account.bytesMax) return;
       this.#byAge.popFront();
       this.#replies.delete(id);
-      this.#bytes -= bytes;
+      this.#account.give(bytes);
       this.#completeSince = at;
     }
   }

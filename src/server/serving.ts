@@ -93,10 +93,8 @@ export interface Serving {
   readonly channels: Pick<
     Channels,
     | "subscribe"
-    | "paceSubscriptions"
-    | "paceOpen"
-    | "paceRenewal"
-    | "paceWatch"
+    | "watchSteps"
+    | "presenceSteps"
     | "paceClose"
     | "unsubscribe"
     | "revoke"
@@ -106,11 +104,8 @@ export interface Serving {
     | "list"
     | "recentCloses"
     | "connectionChannelsMax"
-    | "requestLoad"
+    | "requestBudget"
     | "rightsBudget"
-    | "authorizeCalls"
-    | "answerJobs"
-    | "infoEncoder"
     | "isFull"
     | "isSubscribed"
   >;

@@ -1,16 +1,16 @@
 import type { Clock } from "../lib/clock.ts";
-import { PacedQueue } from "./paced_queue.ts";
+import { Scheduler } from "../load/scheduler.ts";
 
-/** Converts lists one after the other, and yields to the event loop after `turnMs` of work. */
+const ITEM_STEPS = 10;
+
+/** Converts lists one after the other, through the scheduler. */
 export class Conversions {
   readonly #clock: Clock;
-  readonly #queue: PacedQueue;
   /** When a list last missed its deadline, in `Clock.now()` milliseconds. */
   #missedAt = -Infinity;
 
-  constructor(clock: Clock, turnMs: number) {
+  constructor(clock: Clock) {
     this.#clock = clock;
-    this.#queue = new PacedQueue(clock, turnMs);
   }
 
   /**
@@ -25,10 +25,14 @@ export class Conversions {
     timeoutMs: number,
     arrivedAt: number = this.#clock.now(),
   ): Promise<Result[] | null> {
-    return this.#queue.run(this.#steps(items, convert, timeoutMs, arrivedAt));
+    return Scheduler.of(this.#clock).finish(
+      "request",
+      this,
+      this.#steps(items, convert, timeoutMs, arrivedAt),
+    );
   }
 
-  /** Converts one item in each step, and yields the milliseconds that it took. */
+  /** Converts one item in each part. The scheduler measures its time. */
   *#steps<Item, Result>(
     items: readonly Item[],
     convert: (item: Item) => Result,
@@ -42,7 +46,7 @@ export class Conversions {
       if (startedAt > arrivedAt + timeoutMs) this.#missedAt = startedAt;
       if (this.#missedAt > arrivedAt + timeoutMs / 2) return null;
       results.push(convert(item));
-      yield clock.now() - startedAt;
+      yield ITEM_STEPS;
     }
     return results;
   }

@@ -8,8 +8,8 @@ import { isPromise } from "../lib/is_promise.ts";
 import { MESSAGE_BYTES_MAX_DEFAULT } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import { Conversions } from "./conversions.ts";
-import { PacedQueue } from "./paced_queue.ts";
 import { decodeValue, encodeValue } from "./values.ts";
 
 /** Socket.IO servers send all their messages to each other as node-to-node requests with this name. */
@@ -35,22 +35,8 @@ export const DELIVERY_MS = 60_000;
  * `serverSideEmitWithAck` events have a separate budget of the same size: see `listenerBudget`.
  */
 const UNANSWERED_BYTES_MAX = 67_108_864;
-/**
- * How long the node encodes or decodes sockets before it yields to the event loop. If each new client
- * causes a call of `fetchSockets()`, a thousand clients that reconnect would otherwise block the node for seconds.
- * The limit is a time, because a client can make its socket a thousand times slower to encode with a long `auth`.
- */
-const TURN_SOCKETS_MS = 20;
-/**
- * How many deliveries to local sockets the node makes before it yields to the event loop. A burst of 2,000 events for
- * 1,000 clients would otherwise block the node until its peers declare it down.
- */
-const TURN_TARGETS = 10_000;
-/**
- * A turn also ends after this time, because the number of deliveries says nothing about the application's listeners.
- * For example, a listener for `serverSideEmit()` may send an event to each local socket.
- */
-const TURN_EVENTS_MS = 100;
+/** What a delivery to a local socket counts for the scheduler. */
+const TARGET_STEPS = 4;
 /** The maximum total size of the received batches that wait for their turn, in bytes. */
 const BACKLOG_BYTES_MAX = 33_554_432;
 /**
@@ -129,8 +115,6 @@ export class LocalServers<Message> {
   readonly #unanswered: ByteBudget;
   /** The messages in flight. Each promise resolves when the nodes have answered or failed. */
   readonly #deliveries = new Set<Promise<unknown>>();
-  /** Has one job for each received batch that is not handled completely. */
-  readonly #backlog: PacedQueue;
   readonly #backlogBudget: ByteBudget;
   /** By nodeId. Each promise resolves when the latest batch from that node is handled, even if handling fails. */
   readonly #newestBatches = new Map<string, Promise<unknown>>();
@@ -147,9 +131,8 @@ export class LocalServers<Message> {
     this.#unanswered = budgetOf(cluster, UNANSWERED_BYTES_MAX);
     this.listenerBudget = budgetOf(cluster, UNANSWERED_BYTES_MAX);
     this.#backlogBudget = budgetOf(cluster, BACKLOG_BYTES_MAX);
-    this.encodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
-    this.decodings = new Conversions(cluster.serving.clock, TURN_SOCKETS_MS);
-    this.#backlog = new PacedQueue(cluster.serving.clock, TURN_TARGETS);
+    this.encodings = new Conversions(cluster.serving.clock);
+    this.decodings = new Conversions(cluster.serving.clock);
     cluster.serving.isolateRequests(REQUEST);
     // Does not wait for later messages, because an application that keeps emitting would delay the shutdown.
     cluster.serving.beforeStop(() => {
@@ -239,7 +222,12 @@ export class LocalServers<Message> {
 
   /** Resolves when the messages that have reached this node so far are handled. */
   caughtUp(): Promise<void> {
-    return this.#backlog.run((function* () {})());
+    return this.#inOrder((function* () {})());
+  }
+
+  /** Runs `job` after the batches that have arrived so far. */
+  #inOrder<Result>(job: Generator<number, Result>): Promise<Result> {
+    return Scheduler.of(this.#cluster.serving.clock).finish("delivery", this, job);
   }
 
   /** Makes a shutdown wait for `delivery`. `delivery` must not reject. */
@@ -317,7 +305,7 @@ export class LocalServers<Message> {
     if (!this.#backlogBudget.take(data.byteLength + BATCH_OVERHEAD_BYTES)) {
       throw new FlotillaError("backpressure", "cannot handle events of Socket.IO: too many are waiting");
     }
-    const handled = this.#backlog.run(this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()));
+    const handled = this.#inOrder(this.#handleBatch(data, nodeId, this.#cluster.serving.clock.now()));
     const ended = handled.catch(() => {}).then(() => {
       if (this.#newestBatches.get(nodeId) === ended) this.#newestBatches.delete(nodeId);
     });
@@ -370,10 +358,8 @@ export class LocalServers<Message> {
   ): Generator<number, unknown[]> {
     const answers: unknown[] = [];
     const errors: unknown[] = [];
-    const { clock } = this.#cluster.serving;
     for (const envelope of envelopes) {
       const [, , encoded] = envelope;
-      const startedAt = clock.now();
       let cost = 0;
       for (const local of this.#receiversOf(envelope, nodeId)) {
         try {
@@ -389,9 +375,7 @@ export class LocalServers<Message> {
         }
       }
       if (envelope === envelopes.at(-1)) onHandled();
-      const timeCost = (clock.now() - startedAt) / TURN_EVENTS_MS * TURN_TARGETS;
-      // A message without targets takes time, too, and the backlog can hold hundreds of thousands of them.
-      yield Math.max(cost, timeCost, 1);
+      yield Math.max(cost, 1) * TARGET_STEPS;
     }
     if (errors.length > 0) throw errors[0];
     return answers;

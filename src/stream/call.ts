@@ -4,10 +4,10 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { isConnectionId } from "../lib/ids.ts";
-import type { LoopPauses } from "../lib/loop_pauses.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
 import { Checksum } from "../lib/checksum.ts";
 import { onAbort } from "../lib/on_abort.ts";
+import type { Scheduler } from "../load/scheduler.ts";
 import {
   IDLE_TIMEOUT_MS_DEFAULT,
   STALL_TIMEOUT_MS_DEFAULT,
@@ -28,7 +28,7 @@ export interface CallingNode {
   readonly clock: Clock;
   readonly directory: Pick<Directory, "lookup" | "resolve">;
   readonly stallWatch: StallWatch;
-  readonly pauses: LoopPauses;
+  readonly scheduler: Scheduler;
   readonly options: Pick<StreamsOptions, "deliveryTimeoutMs" | "chunkSize">;
   /**
    * Returns the object that sends streams to node `nodeId`, or undefined if there is no session with that
@@ -86,7 +86,7 @@ export class StreamCall implements LegHost {
   constructor(node: CallingNode, connectionIds: readonly string[], options: StreamOptions) {
     const { clock } = node;
     const { chunkSize = node.options.chunkSize, messageType, totalBytes = null, onProgress } = options;
-    this.chunker = pausingChunker(chunkSize, { text: messageType === "text", clock }, node.pauses);
+    this.chunker = pausingChunker(chunkSize, { text: messageType === "text", clock }, node.scheduler);
     this.#node = node;
     this.#connectionIds = [...new Set(connectionIds)];
     this.#unplaced = new Set(connectionIds);
@@ -143,7 +143,7 @@ export class StreamCall implements LegHost {
   write(chunk: Bytes): void | Promise<void> {
     if (!this.#hasRoom(chunk)) return this.#sendWhenRoom(chunk);
     this.#send(chunk);
-    return this.#node.pauses.afterSend();
+    return this.#node.scheduler.pause();
   }
 
   /**

@@ -1,7 +1,7 @@
 import { type Bytes, concatBytes, utf8 } from "../lib/bytes.ts";
 import { type Clock, systemClock, type Timer } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import type { LoopPauses } from "../lib/loop_pauses.ts";
+import type { Scheduler } from "../load/scheduler.ts";
 import { CHUNK_BYTES_MAX, STREAM_DEFAULTS, TEXT_CHUNK_BYTES_MIN } from "./contract.ts";
 
 /** How long to wait for the source to fill a partial chunk before sending the chunk, in milliseconds. */
@@ -41,11 +41,11 @@ export function chunker(
   return pausingChunker(chunkSize, options);
 }
 
-/** Like `chunker()`, but uses `pauses` to keep a synchronous source from blocking the event loop. */
+/** Like `chunker()`, but uses `scheduler` to keep a synchronous source from blocking the event loop. */
 export function pausingChunker(
   chunkSize: number | undefined,
   { text = false, clock = systemClock }: ChunkerOptions,
-  pauses?: LoopPauses,
+  scheduler?: Scheduler,
 ): TransformStream<StreamData, Bytes> {
   const cutter = new Cutter(chunkSize, text);
   let timer: Timer | undefined;
@@ -70,7 +70,7 @@ export function pausingChunker(
       if (chunks.length > 0) stopTimer();
       for (const chunk of chunks) controller.enqueue(chunk);
       if (cutter.pendingBytes > 0 && timer === undefined) flushIn(FILL_MS, controller);
-      return pauses?.afterSend();
+      return scheduler?.pause();
     },
     flush(controller: TransformStreamDefaultController<Bytes>): void {
       stopTimer();

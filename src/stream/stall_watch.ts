@@ -1,5 +1,5 @@
 import type { Clock } from "../lib/clock.ts";
-import { type Deadline, Deadlines } from "../lib/deadlines.ts";
+import { type Deadline, Deadlines } from "../load/deadlines.ts";
 
 /**
  * The number of progress checks per `limitMs`. Detection of a stall is delayed by at most one check interval.

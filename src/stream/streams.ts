@@ -7,10 +7,10 @@ import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter } from "../lib/events.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
 import type { Logger } from "../lib/logger.ts";
-import { LoopPauses } from "../lib/loop_pauses.ts";
 import { arrived } from "../lib/outcome.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { CONTROL, STREAMS } from "../link/contract.ts";
+import { Scheduler } from "../load/scheduler.ts";
 import { type CallingNode, StreamCall } from "./call.ts";
 import { checkStreamOptions, copyMetadata } from "./checks.ts";
 import {
@@ -86,7 +86,7 @@ export class ClusterStreams implements LinkService {
       clock,
       directory,
       stallWatch: this.#stallWatch,
-      pauses: new LoopPauses(clock),
+      scheduler: Scheduler.of(clock),
       options,
       ownerNode: (nodeId) => nodeId === links.nodeId ? this.#localPeer : this.#peers.get(nodeId),
     };
@@ -171,7 +171,7 @@ export class ClusterStreams implements LinkService {
       call.chunker.readable.pipeTo(new WritableStream(call)).catch(() => {});
     } else cancelSource();
     const results = await call.results;
-    await this.#callingNode.pauses.afterSend();
+    await this.#callingNode.scheduler.pause();
     return results;
   }
 

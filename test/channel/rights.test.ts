@@ -270,7 +270,7 @@ describe("a client", () => {
     const frames = Array.from({ length: 5_000 }, (_, index) => it.request(TOPIC.members, `${index}`));
     let answered = 0;
     for (const each of frames) void each.then(() => void answered++);
-    await it.sim.clock.advance(1_000);
+    await it.sim.clock.advance(5_000);
     expect([answered, asked.length]).toEqual([5_000, 5_000]);
   });
 
@@ -870,7 +870,8 @@ describe("a user's presence", () => {
   test("has a grace period if an overloaded node ends the subscription", async () => {
     await using it = await world(() => true, { channels: { "room:1": {} } });
     await it.sim.settle(it.channels.subscribe("room:1"));
-    it.node.cluster.serving.channels.requestLoad.take = () => false;
+    void it.request(TOPIC.members, "room:1");
+    it.node.cluster.serving.channels.requestBudget.add(2 ** 32);
     expect(await codeOf(it.request(TOPIC.subscribe, encodeSubscribe("room:1")))).toBe("handler-failed");
     expect(await it.members("room:1")).toEqual(["alice"]);
   });

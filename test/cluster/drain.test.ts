@@ -9,6 +9,7 @@ import { every } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import type { Secret } from "../../src/lib/secret.ts";
+import { TimeShare } from "../../src/load/time_share.ts";
 import type { ClusterTransport } from "../../src/transport.ts";
 import { BrokerTransport } from "../../transports/brokers/transport.ts";
 import { WsTransport } from "../../transports/ws.ts";
@@ -798,7 +799,11 @@ describe("a leaving node with members of presence channels", () => {
       const sink = crowd.connect(a, id);
       for (const room of roomsOf(id)) {
         void a.cluster.channel(room).add(id, { info });
-        if (loads(room)) await sim.settle(a.cluster.serving.channels.membersJson(id, sink, room, () => {}));
+        if (loads(room)) {
+          await sim.settle(
+            a.cluster.serving.channels.membersJson(id, sink, room, new TimeShare(sim.clock), () => {}),
+          );
+        }
       }
     }
     await sim.clock.advance(100);

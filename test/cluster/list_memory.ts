@@ -3,6 +3,7 @@
  * `memory.mixed.test.ts`, with a smaller heap than that.
  */
 import process from "node:process";
+import { TimeShare } from "../../src/load/time_share.ts";
 import { apiRoutes } from "../../src/server/api/routes.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
@@ -18,7 +19,9 @@ const api = apiRoutes(cluster, {});
 const info = Array(340).fill({});
 for (const name of ["room", "news"]) {
   await sim.settle(Promise.all(ids.map((id) => cluster.channel(name).add(id, { info }))));
-  const list = await sim.settle(cluster.serving.channels.membersJson("eve", sink, name, () => {}));
+  const list = await sim.settle(
+    cluster.serving.channels.membersJson("eve", sink, name, new TimeShare(sim.clock), () => {}),
+  );
   const answer = api.request(`/channels/${name}`, { headers: { host: "localhost" } });
   const response = await sim.settle(Promise.resolve(answer));
   process.stdout.write(

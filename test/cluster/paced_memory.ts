@@ -1,20 +1,24 @@
 /** Runs 50 of 100 paced calls, one per turn, and prints how many of their results stay in memory. Needs `gc()`. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { PacedJobs } from "../../src/lib/paced_jobs.ts";
+import { Scheduler } from "../../src/load/scheduler.ts";
 
 declare function gc(): void;
 
 const turns: (() => void)[] = [];
 /** Exported so that `gc()` cannot free the whole queue. */
-export const jobs: PacedJobs = new PacedJobs(
-  { timer: (_ms, fire) => (turns.push(fire), { cancel() {} }) },
-  1,
-);
+export const scheduler = Scheduler.of({
+  now: () => 0,
+  timer: (_ms, fire) => (turns.push(fire), { cancel() {} }),
+});
 const results: WeakRef<object>[] = [];
 for (let count = 0; count < 100; count++) {
-  void jobs.call(() => ({ result: {}, cost: 1 })).then((result) => void results.push(new WeakRef(result)));
+  void scheduler.call("request", "client", () => {
+    const result = {};
+    results.push(new WeakRef(result));
+    return { result, steps: 40_000 };
+  });
 }
-for (let turn = 1; turn < 50; turn++) turns.shift()?.();
+while (results.length < 50) turns.shift()();
 // A WeakRef keeps its target alive until the current turn of the event loop ends.
 await sleep(0);
 gc();

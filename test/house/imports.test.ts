@@ -30,6 +30,7 @@ const RAFT = [
 
 const BELOW_CLUSTER = [
   "lib",
+  "load",
   "transport",
   "link",
   "replica",
@@ -44,6 +45,7 @@ const BELOW_CLUSTER = [
 
 const ROOMS: readonly Room[] = [
   { room: "lib", may: [], because: "general tools that do not depend on the cluster" },
+  { room: "load", may: ["lib"], because: "shares the time and memory of a process between all other rooms" },
   { room: "transport", may: ["lib"], because: "the contract between links and transports" },
   { room: "client_protocol", may: ["lib"], because: "the contract between nodes and SDK clients" },
   {
@@ -53,38 +55,38 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "link",
-    may: ["lib", "transport"],
+    may: ["lib", "load", "transport"],
     because: "links connect nodes and do not know about client connections",
   },
   {
     room: "connection",
-    may: ["lib"],
+    may: ["lib", "load"],
     because: "manages this node's own sockets, independently of the cluster",
   },
   {
     room: "replica",
-    may: ["lib", "link"],
+    may: ["lib", "load", "link"],
     because: "replicates tables without knowing what their entries mean",
   },
   {
     room: "directory",
-    may: ["lib", "link", "replica"],
+    may: ["lib", "load", "link", "replica"],
     types: ["connection"],
     because: "tracks which node owns which connection",
   },
   {
     room: "router",
-    may: ["lib", "link", "directory", "connection", "client_protocol"],
+    may: ["lib", "load", "link", "directory", "connection", "client_protocol"],
     because: "belongs to the data plane, which must not depend on Raft",
   },
   {
     room: "channel",
-    may: ["lib", "link", "replica", "directory", "connection", "router", "client_protocol"],
+    may: ["lib", "load", "link", "replica", "directory", "connection", "router", "client_protocol"],
     because: "belongs to the data plane, which must not depend on Raft",
   },
   {
     room: "stream",
-    may: ["lib", "link", "directory", "connection", "client_protocol"],
+    may: ["lib", "load", "link", "directory", "connection", "client_protocol"],
     because: "belongs to the data plane, which must not depend on Raft",
   },
   {
@@ -105,7 +107,7 @@ const ROOMS: readonly Room[] = [
   },
   ...RAFT.slice(3).map((room, index) => ({
     room,
-    may: ["lib", "link", ...RAFT.slice(0, index + 3)],
+    may: ["lib", "load", "link", ...RAFT.slice(0, index + 3)],
     because: "belongs to the control plane, which must not depend on the data plane",
   })),
   {
@@ -122,7 +124,17 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "server",
-    may: ["lib", "connection", "channel", "cluster", "link", "transport", "client_protocol", "old options"],
+    may: [
+      "lib",
+      "load",
+      "connection",
+      "channel",
+      "cluster",
+      "link",
+      "transport",
+      "client_protocol",
+      "old options",
+    ],
     types: ["cluster contract", "router", "stream", "raft contract", "transports"],
     because: "uses the cluster only through its contract",
   },
@@ -162,7 +174,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "socket_io",
-    may: ["lib"],
+    may: ["lib", "load"],
     types: ["cluster contract"],
     because: "connects Socket.IO servers through the public methods of a cluster",
   },

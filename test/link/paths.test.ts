@@ -280,6 +280,7 @@ describe("an outsider with a path to a node", () => {
       passed(packet);
     };
     await world.clock.runUntil(() => a.ups.length === 1 && b.ups.length === 1, 1_000);
+    await world.clock.advance(10);
     expect(b.links.session("a")?.space?.sealed).toBe(false);
     const tag = heard.findLast((packet) => packet[0] === PACKET.plain)?.subarray(2, 6) as Bytes;
     const outsider = world.network.intrude(b.end[1], "a");

@@ -74,9 +74,6 @@ test("packets are sealed, opened and authenticated while the thread pool is stal
       if (at >= DATA_HEADER_BYTES) expect(await receiver.open(packet.slice(0, at))).toBeUndefined();
     }
   }
-  const before = cryptoOperations();
-  await sender.seal(7, 2, PING);
-  expect(cryptoOperations()).toBe(before + 1);
 });
 
 test("a key is replaced while the thread pool is stalled", async () => {

@@ -142,6 +142,7 @@ describe("a session", () => {
     const sim = new SimLinks(7, { faults: { latencyMs: 5 } });
     const [a, b] = [sim.node("a", { seal: "never" }), sim.node("b", { seal: "never" })];
     await sim.meet(a, b);
+    await sim.clock.advance(20);
     const session = a.links.session("b");
     // Drops node a's long packets. The large frames below are lost, but the small control frame gets through.
     sim.hub.tap(({ from, packet }) => from !== "a" || packet.byteLength < 1_000);

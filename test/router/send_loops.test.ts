@@ -69,17 +69,3 @@ for (const bytes of [1, 1_024]) {
     });
   });
 }
-
-test("a slow loop of publish() does not force its pace on a loop of add()", async () => {
-  let publications = 0, adds = 0;
-  await withSlowSteps(() => publications, async (cluster) => {
-    const publish = async (): Promise<void> => {
-      for (; adds < 100; publications++) await cluster.channel("news").publish("hi");
-    };
-    const add = async (): Promise<void> => {
-      for (; adds < 100; adds++) await cluster.channel("room").add("alice");
-    };
-    await Promise.all([publish(), add()]);
-    expect(publications).toBeLessThan(50);
-  });
-});

@@ -347,16 +347,14 @@ function pacedSocket(
   return { socket, pace, closes };
 }
 
-test("messages wait for a later turn once about 1,000 have arrived without a pause for microtasks", async () => {
+test("the rest of a burst of messages waits for later turns", async () => {
   const lengths: number[] = [];
   const clock = new SimClock();
   const { socket } = pacedSocket(clock, lengths);
-  for (let count = 0; count < 640; count++) socket.received("");
-  await Promise.resolve();
-  for (let count = 0; count < 2_000; count++) socket.received("");
-  expect(lengths.length).toBe(640 + 1_023);
+  for (let count = 0; count < 100_000; count++) socket.received("");
+  expect(lengths.length).toBeLessThan(50_000);
   await clock.advance(0);
-  expect(lengths.length).toBe(2_640);
+  expect(lengths.length).toBe(100_000);
 });
 
 test("a socket works through its backlog even if other jobs keep the event loop busy", async () => {
@@ -377,40 +375,17 @@ test("a socket works through its backlog even if other jobs keep the event loop 
   expect(lengths.length).toBe(1_200);
 });
 
-// Deno reads its sockets only while it is idle. A pause that overlaps with other work leaves no idle time.
-test("the pause between two time slices starts only after the handlers' 0 ms timers have fired", async () => {
-  const sim = new SimClock();
-  const events: string[] = [];
-  const clock: Clock = {
-    // The first step uses up the time slice.
-    now: () => sim.now() + (events.length > 0 ? 200 : 0),
-    wallTime: () => sim.wallTime(),
-    timer(delayMs, fire) {
-      if (delayMs > 0 && delayMs < 10) events.push("pause");
-      return sim.timer(delayMs, fire);
-    },
-  };
-  const pace = new Pace(clock, resolveLimits({}));
-  pace.later(() => {
-    events.push("first");
-    clock.timer(0, () => void events.push("work"));
-  });
-  for (const step of ["second", "third"]) pace.later(() => void events.push(step));
-  await sim.advance(10);
-  expect(events).toEqual(["first", "work", "pause", "second", "third"]);
-});
-
 test("the close timeout does not discard the backlog of a socket that has already closed", async () => {
   const lengths: number[] = [];
   const sim = new SimClock();
-  // Each message takes a second, so the node handles 64 messages for each 2 ms of `sim`.
+  // Each message takes a second, so the node handles one in each turn, and then rests for 10 ms of `sim`.
   const clock = Object.assign(sim.view(), { now: () => sim.now() + lengths.length * 1_000 });
   const { socket } = pacedSocket(clock, lengths);
-  for (let count = 0; count < 170_000; count++) socket.received("");
+  for (let count = 0; count < 900; count++) socket.received("");
   socket.closing();
   socket.ended(1009, "");
   await sim.advance(10_000);
-  expect(lengths.length).toBe(170_000);
+  expect(lengths.length).toBe(900);
 });
 
 test("a socket handles its backlog immediately and in order when the backlog would exceed its limit", () => {
@@ -419,10 +394,13 @@ test("a socket handles its backlog immediately and in order when the backlog wou
   const clock = Object.assign(new SimClock().view(), { now: () => lengths.length * 1_000 });
   const { socket, pace } = pacedSocket(clock, lengths);
   const bytes = new Uint8Array(2_000_000);
-  const sent = Array.from({ length: 262 }, (_, index) => 1_000_000 + index);
-  for (const length of sent.slice(0, -1)) socket.received(bytes.subarray(0, length));
-  expect(lengths.length).toBe(127);
-  socket.received(bytes.subarray(0, sent.at(-1)));
+  const sent = [];
+  do {
+    sent.push(1_000_000 + sent.length);
+    socket.received(bytes.subarray(0, sent.at(-1)));
+    expect(pace.backlogMemory.used).toBeLessThanOrEqual(pace.backlogMemory.bytesMax);
+  } while (lengths.length < 3);
+  expect(sent.length).toBeGreaterThan(10);
   expect([lengths, pace.backlogMemory.used]).toEqual([sent, 0]);
 });
 

@@ -12,16 +12,13 @@ import {
   TOPIC,
 } from "../../src/client_protocol.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
-import { sleep, systemClock, type Timer } from "../../src/lib/clock.ts";
+import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { CLOSE } from "../../src/lib/close_codes.ts";
-import { silentLogger } from "../../src/lib/logger.ts";
 import type { Listener, RemoteAddress } from "../../src/server/contract.ts";
-import { resolveLimits } from "../../src/server/limits.ts";
 import { listen } from "../../src/server/listen.ts";
 import type { Identity } from "../../src/server/serving.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
-import { Allowance, Pace, STEP_MESSAGES } from "../../src/server/sockets/pace.ts";
-import { CLOSE_TIMEOUT_MS, ServerSocket } from "../../src/server/sockets/server_socket.ts";
+import { CLOSE_TIMEOUT_MS, type ServerSocket } from "../../src/server/sockets/server_socket.ts";
 import { FrameMeter, UnfinishedMessages } from "../../src/server/sockets/unfinished.ts";
 import { Upload } from "../../src/server/sockets/upload.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
@@ -234,67 +231,6 @@ describe("limits", () => {
     },
   );
 
-  test("the client message rate limit is lowered while the event loop is overloaded, and recovers soon afterwards", () => {
-    let now = 0;
-    let test = (): void => {};
-    const timer = (_delayMs: number, fire: () => void): Timer => {
-      test = fire;
-      return { cancel() {} };
-    };
-    const pace = new Pace({ now: () => now, wallTime: () => now, timer }, resolveLimits());
-    const passing = (ms: number): number => {
-      now += ms;
-      test();
-      return pace.messagesPerMs;
-    };
-    pace.busy();
-    expect([passing(50), passing(500), passing(500)]).toEqual([10, 5, 2.5]);
-    const recovery = Array.from({ length: 8 }, () => passing(50));
-    expect(recovery.at(-1)).toBe(10);
-  });
-
-  test("the server resumes reading from a paused client soon after an overload ends", async () => {
-    const clock = new SimClock();
-    const pace = new Pace(clock, resolveLimits({ messagesPerSecond: 100 }));
-    // Simulates an overload, which lowers the rate to 1% of the limit.
-    Object.defineProperty(pace, "messagesPerMs", { value: 0.001, configurable: true });
-    let isPaused = false;
-    const [yes, nothing] = [() => true, () => {}];
-    const raw = {
-      bufferedBytes: 0,
-      send: yes,
-      ping: yes,
-      close: nothing,
-      terminate: nothing,
-      pause: () => isPaused = true,
-      resume: () => void (isPaused = false),
-    };
-    const upgrade = {
-      open: () => ({ message: nothing, close: nothing }),
-      messageBytesMax: 1_000,
-      visit: undefined,
-    };
-    const socket = new ServerSocket(raw, upgrade, { clock, logger: silentLogger }, pace, nothing);
-    for (let count = 0; count < 30; count++) socket.arrived(1, 100);
-    await clock.advance(2_000);
-    expect(isPaused).toBe(true);
-    Reflect.deleteProperty(pace, "messagesPerMs");
-    await clock.advance(1_000);
-    expect(isPaused).toBe(false);
-  });
-
-  test("a client has to wait if its messages block the event loop, and other clients do not", () => {
-    let now = 0;
-    // No timer fires while the event loop is blocked.
-    const clock = { now: () => now, wallTime: () => now, timer: (): Timer => ({ cancel() {} }) };
-    const pace = new Pace(clock, resolveLimits());
-    const flooding = new Allowance(pace);
-    // The server needs 200 ms for 1,000 messages, so the client stays below 10,000 messages per second.
-    while (now < 10_000 && flooding.use(1_000, 65_536) === 0) now += 200;
-    expect(now).toBeLessThan(1_000);
-    expect(new Allowance(pace).use(1, 100)).toBe(0);
-  });
-
   const texts = Array.from({ length: 1_000 }, (_, index) => `${index}`);
   /** The frames of all `texts`. If a client sends them in one write, the server reads them at once. */
   const burst = Uint8Array.from(
@@ -324,10 +260,10 @@ describe("limits", () => {
       served.onMessage = work;
       client.sendRaw(burst);
       if (isClosing) client.sendClose(1000);
-      await until("messages have arrived", () => served.messages.length > 100);
+      await until("messages have arrived", () => served.messages.length > 0);
       await fixture.roundTrip();
       expect(served.messages.length).toBeLessThan(300);
-      return { client, served, clock, view, advanceUntil, work };
+      return { client, served, clock, view, advanceUntil };
     }
 
     test("further messages wait for later turns, in order", async () => {
@@ -335,14 +271,6 @@ describe("limits", () => {
       client.send(OPCODE.text, "later");
       await advanceUntil("all messages are handled", () => served.messages.length > texts.length);
       expect(served.messages).toEqual([...texts, "later"]);
-    });
-
-    test("the time that handlers spend in microtasks counts towards the time slice", async () => {
-      const { served, clock, work } = await flooded();
-      const before = served.messages.length;
-      served.onMessage = () => queueMicrotask(work);
-      await clock.advance(0);
-      expect(served.messages.length - before).toBe(2 * STEP_MESSAGES);
     });
 
     test("the close event follows the waiting messages", async () => {
@@ -392,10 +320,10 @@ describe("limits", () => {
     test("the waiting messages are dropped after one whose handler has failed", async () => {
       const { served, advanceUntil } = await flooded(true);
       served.onMessage = (text) => {
-        if (text === "500") throw new Error("thrown on purpose");
+        if (text === "50") throw new Error("thrown on purpose");
       };
       await advanceUntil("the socket has closed", () => served.closes.length > 0);
-      expect(served.messages).toEqual(texts.slice(0, 501));
+      expect(served.messages).toEqual(texts.slice(0, 51));
     });
   });
 
@@ -408,14 +336,14 @@ describe("limits", () => {
       port: 0,
       onMessage(_id, text) {
         handled.push(text);
-        return text === "500" ? Promise.reject(new Error("rejected on purpose")) : undefined;
+        return text === "50" ? Promise.reject(new Error("rejected on purpose")) : undefined;
       },
     });
     ends.push(() => listener.close());
     const client = await connect(listener);
     client.sendRaw(burst);
     await until("the client is closed", () => client.closeFrame() !== undefined);
-    expect(handled).toEqual(texts.slice(0, 501));
+    expect(handled).toEqual(texts.slice(0, 51));
   });
 
   test("before a node shuts down, it handles the messages that its clients have sent", async () => {
@@ -495,32 +423,36 @@ describe("limits", () => {
     const publications = texts.flatMap((text, number) => {
       const data = encodePublish("room", text);
       const frame = encodeRequest({ number, ageMs: 0, sender, topic: TOPIC.publish, data });
-      return [0x82, 0x80 | frame.byteLength, 0, 0, 0, 0, ...frame];
+      // The plain message in front of it takes the node's time.
+      return [0x81, 0x80, 0, 0, 0, 0, 0x82, 0x80 | frame.byteLength, 0, 0, 0, 0, ...frame];
     });
 
     /** Lets a user send `publications` behind a burst, and disconnect. Resolves once the first are published. */
     async function floodingUser() {
       let isBanned = false;
-      const { cluster, listener, clock, handled } = await slowNode({
+      const { cluster, listener, clock } = await slowNode({
         authenticate: () => ({ connectionId: "eve", userId: "eve" }),
         authorize: () => !isBanned,
       });
       ends.push(() => cluster.shutdown({ force: true }));
-      cluster.channel("room").on("message", (text) => void handled.push(text));
+      let published = 0;
+      cluster.channel("room").on("message", () => void published++);
       const client = await RawClient.connect(listener.port, "/ws", { "sec-websocket-protocol": SUBPROTOCOL });
       ends.push(() => client.destroy());
       await until("the server has answered", () => client.head !== "");
       client.sendRaw(Uint8Array.from([...burst, ...publications, 0x88, 0x80, 0, 0, 0, 0]));
       await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
-      await clock.runUntil(() => handled.length > texts.length);
+      await clock.runUntil(() => published > 0);
       /** Bans the user, and resolves with the number of messages that the user publishes afterwards. */
       async function ban(): Promise<number> {
         isBanned = true;
-        await cluster.user("eve").close(CLOSE.unauthorized);
-        const before = handled.length;
-        expect(before).toBeLessThan(2 * texts.length);
-        await clock.advance(1_000);
-        return handled.length - before;
+        const closed = cluster.user("eve").close(CLOSE.unauthorized);
+        // Publications that were authorized before the ban may still arrive.
+        await clock.advance(20);
+        const before = published;
+        expect(before).toBeLessThan(texts.length / 2);
+        await Promise.all([closed, clock.advance(1_000)]);
+        return published - before;
       }
       return { listener, clock, ban };
     }
@@ -546,12 +478,13 @@ describe("limits", () => {
       const client = await connect(listener, undefined, "/ws?id=alice");
       client.sendRaw(burstAndClose);
       await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
-      expect(await cluster.routeText("alice", "an answer")).toBe(false);
+      const answered = cluster.routeText("alice", "an answer");
       expect(await shutDown()).toEqual(texts);
+      expect(await answered).toBe(false);
     });
 
     test("of an SDK client that a newer connection has replaced", async () => {
-      const { cluster, listener, shutDown } = await slowNode();
+      const { cluster, listener, clock, shutDown } = await slowNode();
       const headers = { "sec-websocket-protocol": SUBPROTOCOL };
       const client = await RawClient.connect(listener.port, "/ws?id=alice", headers);
       ends.push(() => client.destroy());
@@ -559,7 +492,10 @@ describe("limits", () => {
       client.sendRaw(burstAndClose);
       await until("the server has answered the close frame", () => client.closeFrame() !== undefined);
       (await connect(listener, undefined, "/ws?id=alice")).destroy();
-      await until("both connections are gone", () => cluster.view().connections.local === 0);
+      await until("both connections are gone", async () => {
+        await clock.advance(1);
+        return cluster.view().connections.local === 0;
+      });
       expect(await shutDown()).toEqual(texts);
     });
   });

@@ -538,9 +538,9 @@ describe("sockets of other servers", () => {
   });
 
   test("fetchSockets() yields to the event loop between sockets that take long to decode", async () => {
-    // Each reading of this clock is 25 ms later, as if every socket had a long `auth`.
+    // Each reading of this clock is 10 ms later, as if every socket had a long `auth`.
     let [isSlow, busyMs] = [false, 0];
-    const clock: Clock = { ...systemClock, now: () => systemClock.now() + (isSlow ? busyMs += 25 : busyMs) };
+    const clock: Clock = { ...systemClock, now: () => systemClock.now() + (isSlow ? busyMs += 10 : busyMs) };
     await using servers = new TestServers();
     const a = await servers.start("a", { clock });
     const b = await servers.add(a.cluster);
@@ -548,11 +548,11 @@ describe("sockets of other servers", () => {
     (b.io.sockets.adapter as ClusterAdapter).receive = () => {
       isSlow = true;
       systemClock.timer(0, () => void (hasYielded = true));
-      return ["x", "y"].map((id) => encodeValue({ id, rooms: [] }));
+      return [..."stuvwxyz"].map((id) => encodeValue({ id, rooms: [] }));
     };
     const found = await a.io.fetchSockets();
     isSlow = false;
-    expect([found.length, hasYielded]).toEqual([3, true]);
+    expect([found.length, hasYielded]).toEqual([9, true]);
   });
 
   /** Calls `fetchSockets()` behind events that keep the other server busy for longer than the call's timeout. */

@@ -1,7 +1,7 @@
 /** Tests the timeout for opening a stream. */
 import { describe, expect, test } from "bun:test";
 import type { Route } from "../../src/directory/contract.ts";
-import { LoopPauses } from "../../src/lib/loop_pauses.ts";
+import { Scheduler } from "../../src/load/scheduler.ts";
 import { StreamCall } from "../../src/stream/call.ts";
 import { STREAM_DEFAULTS } from "../../src/stream/contract.ts";
 import type { OwnerNode } from "../../src/stream/leg.ts";
@@ -41,7 +41,7 @@ describe("a stream to several connections", () => {
       clock,
       directory,
       stallWatch: new StallWatch(clock),
-      pauses: new LoopPauses(clock),
+      scheduler: Scheduler.of(clock),
       options,
       ownerNode: () => owner,
     };

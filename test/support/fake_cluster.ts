@@ -1,8 +1,6 @@
 import { DISK_WARNING } from "../../src/raft/storage/reopening.ts";
 import { CHANNELS_DEFAULTS } from "../../src/channel/contract.ts";
-import { InfoEncoder } from "../../src/channel/member_info.ts";
 import { RecentCloses } from "../../src/channel/recent_closes.ts";
-import { RequestLoad } from "../../src/channel/request_load.ts";
 import type {
   BroadcastOptions,
   ClusterEvents,
@@ -23,8 +21,6 @@ import { type Clock, systemClock } from "../../src/lib/clock.ts";
 import { NOWHERE } from "../../src/lib/close_codes.ts";
 import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
-import { PacedCalls } from "../../src/lib/paced_calls.ts";
-import { PacedJobs } from "../../src/lib/paced_jobs.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../src/lib/outcome.ts";
 import { Replies } from "../../src/server/replies.ts";
@@ -138,10 +134,8 @@ export class FakeCluster implements ServedCluster {
       isolateRequests() {},
       channels: {
         subscribe: withoutChannels,
-        paceSubscriptions: withoutChannels,
-        paceOpen: () => Promise.resolve(),
-        paceRenewal: () => Promise.resolve(),
-        paceWatch: () => Promise.resolve(),
+        watchSteps: () => 0,
+        presenceSteps: () => 0,
         paceClose: (_connectionId, unregister) => unregister(),
         unsubscribe: () => false,
         revoke: withoutChannels,
@@ -151,11 +145,8 @@ export class FakeCluster implements ServedCluster {
         list: withoutChannels,
         recentCloses: new RecentCloses(),
         connectionChannelsMax: CHANNELS_DEFAULTS.connectionChannelsMax,
-        requestLoad: new RequestLoad(CHANNELS_DEFAULTS, Infinity),
+        requestBudget: new ByteBudget(Infinity),
         rightsBudget: new ByteBudget(Infinity),
-        authorizeCalls: new PacedCalls(systemClock),
-        answerJobs: new PacedJobs(systemClock, Infinity),
-        infoEncoder: new InfoEncoder(systemClock),
         isFull: false,
         isSubscribed: () => false,
       },

@@ -1,6 +1,8 @@
 /**
  * Wraps WebCrypto to count its pending operations, so that virtual time can wait until they have finished.
  */
+import process from "node:process";
+
 let pending = 0;
 let begun = 0;
 
@@ -31,13 +33,18 @@ for (
   Object.defineProperty(crypto.subtle, name, { value: counted, configurable: true, writable: true });
 }
 
+// Links open their packets with `node:crypto`.
+const nodeCrypto = process.getBuiltinModule("node:crypto");
+const { createDecipheriv } = nodeCrypto;
+nodeCrypto.createDecipheriv = (...parameters) => (begun++, createDecipheriv(...parameters));
+
 /** Returns how many WebCrypto operations are pending. */
 export function pendingCrypto(): number {
   return pending;
 }
 
 /**
- * Returns how many WebCrypto operations were started: a measure of work that does not depend on the machine.
+ * Returns how many cryptographic operations were started: a measure of work that does not depend on the machine.
  */
 export function cryptoOperations(): number {
   return begun;

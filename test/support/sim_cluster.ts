@@ -84,5 +84,7 @@ export class SimCluster extends SimBase {
 
   async stop(): Promise<void> {
     for (const { cluster } of this.nodes) await this.settle(cluster.shutdown());
+    // Ends the last turn.
+    await this.clock.advance(0);
   }
 }

@@ -22,9 +22,9 @@ export async function publishInChannel(c: HttpContext, cluster: ServedCluster): 
 
 /** `GET /api/channels/:name`: the members of a channel. */
 export async function getChannel(c: HttpContext, cluster: ServedCluster): Promise<Response> {
-  const members = await cluster.serving.channels.membersForHttp(nameOf(c));
+  const members = await cluster.serving.channels.membersForHttp(nameOf(c), '{"members":', ',"history":null}');
   const headers = { "content-type": "application/json" };
-  return new Response(`{"members":${members},"history":null}`, { headers });
+  return new Response(members, { headers });
 }
 
 /**

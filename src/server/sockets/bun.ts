@@ -22,8 +22,8 @@ import {
 } from "./exchange.ts";
 import { LingeringSockets } from "./bun_lingering.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
+import { admitRequest } from "./pace.ts";
 import { decoded, hasLongHost, SEGMENTS_MAX } from "./plain_path.ts";
-import { RequestBursts } from "./request_bursts.ts";
 import { Upload } from "./upload.ts";
 
 /** How often to check whether requests are still pending while the listener closes, in milliseconds. */
@@ -86,7 +86,6 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
   const sockets = new OpenSockets(settings, limiter);
   const { tls } = settings;
   let certificate = tls && readCertificate(tls);
-  const bursts = new RequestBursts();
   let isClosing = false;
   const serveOn = (port: number): BunServer =>
     bun.serve(withRoutes({
@@ -97,7 +96,7 @@ export function listenOnBun(settings: ListenSettings): AdapterServer {
       idleTimeout: bun.semver.order(bun.version, "1.5.0") < 0 ? KEEP_ALIVE_MS / 1_000 : FIRST_REQUEST_SECONDS,
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       fetch: withoutTimeout(settings.clock, async (given, server) => {
-        const pause = bursts.pause();
+        const pause = admitRequest();
         if (pause !== undefined) await pause;
         if (isClosing) return closingResponse();
         if (hasLongHost(given.headers.get("host"))) return invalidUrl();

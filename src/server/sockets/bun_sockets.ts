@@ -183,9 +183,7 @@ function heard(ws: BunWebSocket): boolean {
   return socket !== undefined;
 }
 
-const { process: runtime } = globalThis as { process?: { nextTick(callback: () => void): void } };
-/** Flushes with `nextTick`, because a microtask would end the batch at each `await`. */
-const turnCorks = new Corks((end) => runtime?.nextTick(end));
+const turnCorks = new Corks();
 /** Flushes in a microtask, because the application may close its own socket right after `await publish()`. */
 const microtaskCorks = new Corks(queueMicrotask);
 

@@ -1,3 +1,6 @@
+import { systemClock } from "../../lib/clock.ts";
+import { Scheduler } from "../../load/scheduler.ts";
+
 /**
  * On Bun, a batch of this many bytes is sent before the turn ends. Otherwise, a long loop of publications would fill
  * the outbox of a fast client.
@@ -17,8 +20,8 @@ export class Corks {
   #isEnding = false;
   readonly #atEnd: (end: () => void) => void;
 
-  /** `atEnd` schedules a callback for the end of the current turn, as `process.nextTick` does. */
-  constructor(atEnd: (end: () => void) => void) {
+  /** `atEnd` schedules a callback for the end of the current turn. Sockets follow the system's clock, also in tests. */
+  constructor(atEnd = (end: () => void): void => Scheduler.of(systemClock).atTurnEnd("sockets", end)) {
     this.#atEnd = atEnd;
   }
 

@@ -30,8 +30,8 @@ import { ensureTlsBackpressure, guardTlsConnection } from "./deno_tls.ts";
 import { findRoom, type Room } from "./descriptors.ts";
 import { acceptOn, closeIdleAbove } from "./node_accept.ts";
 import { LISTENER_CLOSE_MS, OpenSockets } from "./open_sockets.ts";
+import { admitRequest } from "./pace.ts";
 import { hasLongHost, pathOf } from "./plain_path.ts";
-import { RequestBursts } from "./request_bursts.ts";
 import { Upload } from "./upload.ts";
 import { BunWsSocket } from "./ws_bun_socket.ts";
 import type { WsSocket } from "./ws_socket.ts";
@@ -75,7 +75,7 @@ export interface NodeHandlers {
 interface RuntimeParts {
   /** The default of `limits.connections`. */
   readonly connectionsDefault: number;
-  readonly bursts?: RequestBursts;
+  readonly admitRequest?: typeof admitRequest;
   wrap(webSocket: WebSocket, tcp: TcpSocket): WsSocket;
 }
 
@@ -83,7 +83,7 @@ function runtimeParts(settings: ExchangeSettings): RuntimeParts {
   if ("Bun" in globalThis) {
     return {
       connectionsDefault: connectionsInMemory(settings),
-      bursts: new RequestBursts(),
+      admitRequest,
       wrap: (webSocket, tcp) => new BunWsSocket(webSocket, tcp, settings.logger),
     };
   }
@@ -134,7 +134,7 @@ export async function handlersOn(settings: ExchangeSettings, room: Room = findRo
     outgoing.once("finish", () => void upload?.discard());
     const path = pathOf(incoming.url ?? "");
     const end = endOf(incoming.socket);
-    await runtime.bursts?.pause();
+    await runtime.admitRequest?.();
     const answer = await exchange(settings, limiter, upload?.request ?? request, end, path);
     const response = answer.kind === "response" ? answer.response : notAHandshake();
     // Node treats a handshake without the header `Connection: upgrade` as an ordinary request, which cannot be

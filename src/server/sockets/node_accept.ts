@@ -6,7 +6,7 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { type Clock, every, type Timer } from "../../lib/clock.ts";
 import { isPermitted } from "../../lib/runtime.ts";
-import { TurnPauses } from "../../lib/server_clock.ts";
+import { letDenoRead } from "../../load/rests.ts";
 import { hostAndPort, localAddress } from "../address.ts";
 import type { ListenSettings } from "../contract.ts";
 
@@ -154,9 +154,8 @@ function watchSilence(
 
 /** Waits until Deno has checked its sockets twice. Returns whether the process was mostly idle during that time. */
 async function isIdle(clock: Clock): Promise<boolean> {
-  const pauses = new TurnPauses(clock);
   const since = clock.now();
-  await pauses.pause();
-  await pauses.pause();
+  await letDenoRead(clock);
+  await letDenoRead(clock);
   return clock.now() - since < IDLE_PAUSES_MS;
 }

@@ -93,7 +93,6 @@ export class OpenSockets {
   #emptied(): void {
     this.#heartbeat?.cancel();
     this.#heartbeat = undefined;
-    this.#limiter.pace.stop();
     this.#onEmpty?.();
   }
 }

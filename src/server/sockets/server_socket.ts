@@ -12,7 +12,7 @@ import { isLonger } from "../../lib/utf8_length.ts";
 import type { ClientSettings } from "../contract.ts";
 import type { Visit } from "./connection_limiter.ts";
 import type { WantedUpgrade } from "./exchange.ts";
-import { Allowance, type Pace, STEP_MESSAGES } from "./pace.ts";
+import { Allowance, type Pace } from "./pace.ts";
 
 /** How long the client may take to answer a close frame. After that, the socket is terminated. */
 export const CLOSE_TIMEOUT_MS = 5_000;
@@ -41,8 +41,11 @@ const BUFFERED_PONGS_MAX = 8_192;
  * on Deno, each write waits for the previous one, so a few short messages queue and drain even for a dead client.
  */
 const DOWNLOAD_BYTES_MIN = 16_384;
-/** A client's pause is recomputed after at most this many ms, because an overload may have ended by then. */
-const REST_MS_MAX = 500;
+/**
+ * What an asynchronous handler counts for the scheduler. The clock does not show its work until microtasks run, and
+ * Deno reads all sockets that have data before it runs any.
+ */
+const ASYNC_MESSAGE_STEPS = 30;
 /** How many times each socket is checked within `heartbeatTimeoutMs`. */
 export const HEARTBEAT_CHECKS = 10;
 const CHECKS_UNTIL_PING = Math.round(NODE_PING_SHARE * HEARTBEAT_CHECKS);
@@ -269,9 +272,8 @@ export class ServerSocket implements Socket {
     const restMs = this.#allowance.use(messages, bytes);
     if (restMs === 0) return;
     this.#rest?.cancel();
-    this.#rest = this.#settings.clock.timer(Math.min(restMs, REST_MS_MAX), () => {
+    this.#rest = this.#settings.clock.timer(restMs, () => {
       this.#rest = undefined;
-      if (restMs > REST_MS_MAX) this.arrived(0, 0);
       this.#pauseOrResume();
     });
     this.#pauseOrResume();
@@ -283,24 +285,27 @@ export class ServerSocket implements Socket {
     this.#silentChecks = 0;
     if (this.#heartbeat !== undefined) this.#allowance?.received(typeof data !== "string" && isLong(data));
     const pace = this.#pace;
-    if (pace !== undefined && (this.#backlog !== undefined || pace.isTurnOver())) this.#postpone(data, pace);
-    else this.#handleMessage(data);
+    if (pace !== undefined && (this.#backlog !== undefined || !pace.scheduler.isFree)) {
+      return this.#postpone(data, pace);
+    }
+    const steps = this.#handleMessage(data);
+    pace?.scheduler.spend(steps);
   }
 
   /** Adds a message to the backlog, if that is possible. */
   #postpone(data: string | Bytes, pace: Pace): void {
     const bytes = data.length + BACKLOG_OVERHEAD_BYTES;
     if (!pace.backlogMemory.fits(bytes)) return this.#overflow(data, pace);
-    if (this.#backlog === undefined) {
-      // If the runtime cannot stop reading, one client could fill the whole budget.
-      if (!this.#raw.pause()) return this.#handleMessage(data);
-      this.#backlog = { messages: new Deque(), bytes: 0 };
-      this.#pauseOrResume();
-      pace.later(() => this.#handleBacklog(STEP_MESSAGES));
-    }
+    const isFirst = this.#backlog === undefined;
+    // If the runtime cannot stop reading, one client could fill the whole budget.
+    if (isFirst && !this.#raw.pause()) return void this.#handleMessage(data);
+    const backlog = this.#backlog ??= { messages: new Deque(), bytes: 0 };
     pace.backlogMemory.add(bytes);
-    this.#backlog.bytes += bytes;
-    this.#backlog.messages.pushBack(data);
+    backlog.bytes += bytes;
+    backlog.messages.pushBack(data);
+    if (!isFirst) return;
+    this.#pauseOrResume();
+    pace.scheduler.run("request", this.#handleBacklog(backlog), this);
   }
 
   /**
@@ -310,19 +315,16 @@ export class ServerSocket implements Socket {
   #overflow(data: string | Bytes, pace: Pace): void {
     const isBurst = this.#unhandledMessages + (this.#backlog?.messages.size ?? 0) >= BURST_MESSAGES;
     if (isBurst && pace.hasTooManyHandlers) return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
-    this.#handleBacklog(Infinity);
+    if (this.#backlog !== undefined) Array.from(this.#handleBacklog(this.#backlog));
     if (this.#state === "open") this.#handleMessage(data);
   }
 
-  /** Handles up to `count` of the waiting messages, and schedules the rest. */
-  #handleBacklog(count: number): void {
-    const backlog = this.#backlog;
-    if (backlog === undefined) return;
-    const { messages } = backlog;
-    for (let left = count; left > 0 && messages.size > 0; left--) {
-      this.#handleMessage(messages.popFront() as string | Bytes);
+  /** Handles the waiting messages. */
+  *#handleBacklog(backlog: Backlog): Generator<number, void> {
+    while (this.#backlog === backlog && backlog.messages.size > 0) {
+      yield this.#handleMessage(backlog.messages.popFront() as string | Bytes);
     }
-    if (messages.size > 0) return this.#pace?.later(() => this.#handleBacklog(count));
+    if (this.#backlog !== backlog) return;
     this.#dropBacklog();
     if (backlog.end === undefined) this.#pauseOrResume();
     else this.#end(backlog.end.code, backlog.end.reason);
@@ -333,18 +335,16 @@ export class ServerSocket implements Socket {
     this.#backlog = undefined;
   }
 
-  #handleMessage(data: string | Bytes): void {
+  /** Returns the steps that the message counts for the scheduler. */
+  #handleMessage(data: string | Bytes): number {
+    const bytes = data.length + UNHANDLED_OVERHEAD_BYTES, pending = this.#unhandledMessages;
     if (isLonger(data, this.#messageBytesMax)) {
       this.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
-      return;
-    }
-    const bytes = data.length + UNHANDLED_OVERHEAD_BYTES;
-    if (
+    } else if (
       this.#unhandledBytes + bytes > OWN_UNHANDLED_BYTES && this.#pace?.unhandledMemory.fits(bytes) === false
-    ) {
-      return this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
-    }
-    this.#handle((events) => events.message(data), bytes);
+    ) this.expel(CLOSE.unfinished, TOO_MANY_WAITING);
+    else this.#handle((events) => events.message(data), bytes);
+    return this.#unhandledMessages > pending ? ASYNC_MESSAGE_STEPS : 1;
   }
 
   /** Called when the runtime has sent bytes that were buffered. */

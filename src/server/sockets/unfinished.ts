@@ -3,6 +3,9 @@
  * socket's raw bytes.
  */
 
+import type { ByteBudget } from "../../lib/byte_budget.ts";
+import { openAccount } from "../../load/ledger.ts";
+
 /** The approximate memory overhead of each WebSocket fragment and each TCP chunk of an unfinished message. */
 const OVERHEAD_BYTES = 256;
 const MASK_BYTES = 4;
@@ -63,18 +66,17 @@ export class FrameMeter {
 
 /** The unfinished messages of all clients of a listener. */
 export class UnfinishedMessages<Client> {
-  readonly #bytesMax: number;
+  readonly #account: ByteBudget;
   readonly #drop: (client: Client) => void;
   /** How much memory each unfinished message takes. The oldest message comes first. */
   readonly #bytes = new Map<Client, number>();
-  #total = 0;
 
   /**
    * While the unfinished messages together exceed `bytesMax`, `drop` is called for the client with the oldest
    * message. `drop` must close that client's socket at once.
    */
   constructor(bytesMax: number, drop: (client: Client) => void) {
-    this.#bytesMax = bytesMax;
+    this.#account = openAccount("unfinished", bytesMax);
     this.#drop = drop;
   }
 
@@ -82,9 +84,9 @@ export class UnfinishedMessages<Client> {
   update(client: Client, { unfinishedBytes, hasFinished }: FrameMeter): void {
     if (hasFinished) this.delete(client);
     if (unfinishedBytes === 0) return;
-    this.#total += unfinishedBytes - (this.#bytes.get(client) ?? 0);
+    this.#account.add(unfinishedBytes - (this.#bytes.get(client) ?? 0));
     this.#bytes.set(client, unfinishedBytes);
-    while (this.#total > this.#bytesMax) {
+    while (this.#account.used > this.#account.bytesMax) {
       const [first] = this.#bytes.keys();
       if (first === undefined) return;
       this.delete(first);
@@ -93,7 +95,7 @@ export class UnfinishedMessages<Client> {
   }
 
   delete(client: Client): void {
-    this.#total -= this.#bytes.get(client) ?? 0;
+    this.#account.give(this.#bytes.get(client) ?? 0);
     this.#bytes.delete(client);
   }
 }

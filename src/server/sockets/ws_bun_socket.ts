@@ -1,6 +1,5 @@
 import type { Buffer } from "node:buffer";
 import type { Socket as TcpSocket } from "node:net";
-import process from "node:process";
 import type { WebSocket } from "ws";
 import type { Bytes } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -10,7 +9,7 @@ import { hiddenProperty } from "./hidden_property.ts";
 import type { ServerSocket } from "./server_socket.ts";
 import { WsSocket } from "./ws_socket.ts";
 
-const corks = new Corks((end) => process.nextTick(end));
+const corks = new Corks();
 
 /**
  * A socket of the ws package on Bun. Bun replaces that package with native code that bypasses the TCP socket of

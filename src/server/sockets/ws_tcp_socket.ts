@@ -1,6 +1,5 @@
 /** Sockets of the ws package on Node and Deno, where all data pass through the TCP socket of `node:http`. */
 import { Buffer } from "node:buffer";
-import process from "node:process";
 import type { Socket as TcpSocket } from "node:net";
 import type { WebSocket } from "ws";
 import { type Bytes, compactBytes } from "../../lib/bytes.ts";
@@ -24,7 +23,7 @@ interface Shared {
 /** Returns a function that wraps the sockets of one listener. */
 export function tcpSockets(unfinishedBytesMax: number): (webSocket: WebSocket, tcp: TcpSocket) => WsSocket {
   const shared: Shared = {
-    corks: new Corks((end) => process.nextTick(end)),
+    corks: new Corks(),
     frames: new Frames(),
     unfinished: new UnfinishedMessages<ServerSocket>(
       unfinishedBytesMax,

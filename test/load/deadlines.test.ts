@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import { Deadlines } from "../../src/lib/deadlines.ts";
+import { Deadlines } from "../../src/load/deadlines.ts";
 import { SimClock } from "../support/sim_clock.ts";
 
 describe("Deadlines", () => {

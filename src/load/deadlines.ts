@@ -1,6 +1,7 @@
-import type { Clock, Timer } from "./clock.ts";
-import { Heap } from "./heap.ts";
-import { TIMER_MS_MAX } from "./limits.ts";
+import type { Clock, Timer } from "../lib/clock.ts";
+import { Heap } from "../lib/heap.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { type Job, Scheduler } from "./scheduler.ts";
 
 /**
  * The timer's firing time is rounded up to a multiple of this interval, so that nearby deadlines expire
@@ -9,8 +10,8 @@ import { TIMER_MS_MAX } from "./limits.ts";
 const SLACK_MS = 4;
 /** The heap is not purged of cancelled entries until it holds at least this many of them. */
 const CANCELLED_MIN = 1_024;
-/** How many entries expire in one turn of the event loop. Hundreds of thousands would block it for seconds. */
-const TURN_ENTRIES = 10_000;
+/** What the expiry of an entry costs: see scheduler.ts. */
+const EXPIRY_STEPS = 4;
 
 /** An entry of `Deadlines`. Pass it to `cancel()` to cancel it. */
 export interface Deadline<Item> {
@@ -92,27 +93,29 @@ export class Deadlines<Item> {
   }
 
   #fire(): void {
-    // `expire` may call `add()`, which must not start a timer now. The `finally` block starts the next timer.
+    // `expire` may call `add()`, which must not start a timer now. The job starts the next timer.
     this.#timerAt = -Infinity;
+    Scheduler.of(this.#clock).run("closing", this.#expireUntil(this.#clock.now()), this);
+  }
+
+  *#expireUntil(now: number): Job {
     try {
-      this.#expireUntil(this.#clock.now());
+      for (let next = this.#heap.peek(); next !== undefined; next = this.#heap.peek()) {
+        const { item, at } = next;
+        if (item !== undefined && at > now) return;
+        this.#heap.pop();
+        next.item = undefined;
+        if (item === undefined) this.#cancelled--;
+        else {
+          this.#expire(item);
+          yield EXPIRY_STEPS;
+        }
+      }
     } finally {
       // Even if `expire` has thrown, the other items still need a timer.
       const next = this.#heap.peek();
       if (next === undefined) this.#disarm();
       else this.#arm(next.at);
-    }
-  }
-
-  #expireUntil(now: number): void {
-    for (let count = 0; count < TURN_ENTRIES; count++) {
-      const next = this.#heap.peek();
-      if (next === undefined || (next.item !== undefined && next.at > now)) return;
-      this.#heap.pop();
-      const { item } = next;
-      next.item = undefined;
-      if (item === undefined) this.#cancelled--;
-      else this.#expire(item);
     }
   }
 }
