@@ -26,7 +26,24 @@ export type { RankWeights } from "./src/cluster/rank_targets.ts";
 export { arrived, type Outcome } from "./src/lib/outcome.ts";
 export { chunker } from "./src/stream/cutter.ts";
 export { OutgoingStream } from "./src/stream/outgoing.ts";
-export type * from "./src/raft/contract.ts";
+export type {
+  CompareResult,
+  Lease,
+  LeaseOptions,
+  NodeKnowledge,
+  RaftEvents,
+  RaftMemberView,
+  RaftPart,
+  RaftRole,
+  RaftView,
+  ReadOptions,
+  Recovered,
+  ReplicatedMap,
+  StateChange,
+  StateValue,
+  WaitOptions,
+  WatchOptions,
+} from "./src/raft/contract.ts";
 export type { ClusterTransport, TransportName } from "./src/transport.ts";
 
 export { DefaultConnectionProvider } from "./src/connection/provider.ts";

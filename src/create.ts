@@ -1,6 +1,7 @@
 /** Creates the parts of a node and connects them. `examples/by_hand.ts` does the same step by step. */
 import { createTransport } from "../transports/create.ts";
 import { parseNodeList } from "../transports/node_list.ts";
+import { BackDoor } from "./cluster/back_door.ts";
 import { Guest } from "./cluster/guest.ts";
 import { ClusterManager } from "./cluster/manager.ts";
 import {
@@ -169,6 +170,7 @@ export function servable(
   address: OwnAddress = new OwnAddress(options),
 ): ServableCluster {
   const { secret, nodeTls, dev, messageBytesMax, clock, random, logger } = options;
+  const door = BackDoor.of(cluster);
   const serving: Serving = {
     secured: secret !== undefined,
     dev,
@@ -178,16 +180,16 @@ export function servable(
     clock,
     random,
     logger,
-    turnAway: (endpoint, ownId, requestUrl) => cluster.turnAway(endpoint, ownId, requestUrl),
-    makeRoomForClient: () => cluster.makeRoomForClient(),
-    clientFrame: (connectionId, sink, frame) => cluster.clientFrame(connectionId, sink, frame),
-    reply: (connectionId, sink, frame, pace) => cluster.reply(connectionId, sink, frame, pace),
+    turnAway: door.turnAway,
+    makeRoomForClient: () => door.makeRoomForClient(),
+    clientFrame: (connectionId, sink, frame) => door.clientFrame(connectionId, sink, frame),
+    reply: (connectionId, sink, frame, pace) => door.reply(connectionId, sink, frame, pace),
     replies: new Replies(clock),
-    handling: (handled) => cluster.handling(handled),
-    beforeStop: (flush) => cluster.beforeStop(flush),
-    isolateRequests: (name) => cluster.isolateRequests(name),
-    channels: cluster.clientChannels,
-    countRejection: (kind) => cluster.countRejection(kind),
+    handling: (handled) => door.handling(handled),
+    beforeStop: (flush) => door.beforeStop(flush),
+    isolateRequests: (name) => door.isolateRequests(name),
+    channels: door.channels,
+    countRejection: (kind) => door.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node
       // listens for peers. Any other `nodePort` is advertised unchanged, because it may be a proxy's port.

@@ -9,18 +9,13 @@ import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import { type Links, type LinkService, MESSAGES } from "../link/contract.ts";
+import { MEMBERS_PORT, SUBSCRIPTIONS_PORT } from "../link/ports.ts";
 import { Claims } from "../replica/claims.ts";
 import { Replication } from "../replica/replication.ts";
-import {
-  type ChannelOptions,
-  type ChannelsOptions,
-  LEAVE_DELAY_MS_DEFAULT,
-  MEMBERS_PORT,
-  SUBSCRIPTIONS_PORT,
-} from "./contract.ts";
+import { type ChannelOptions, type ChannelsOptions, LEAVE_DELAY_MS_DEFAULT } from "./contract.ts";
+import { Partitions } from "./partitions.ts";
 import { matcherOf } from "./pattern.ts";
 import { Presence } from "./presence.ts";
-import { Partitions } from "./partitions.ts";
 import type { StoredMember } from "./stored_member.ts";
 import { type Subscription, Subscriptions, subscriptionWeight } from "./subscriptions.ts";
 

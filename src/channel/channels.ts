@@ -17,6 +17,7 @@ import type { Logger } from "../lib/logger.ts";
 import { checkObject } from "../lib/option_rules.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
+import { CHANNEL_LISTS_PORT } from "../link/ports.ts";
 import { type AccountName, defaultBytes, openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
@@ -27,7 +28,6 @@ import { ChannelList, type ChannelQuery, type ListedChannel } from "./channel_li
 import { ChannelRequests } from "./channel_requests.ts";
 import {
   type Channel,
-  CHANNEL_LISTS_PORT,
   type ChannelPublishOptions,
   type ChannelsOptions,
   checkChannelName,

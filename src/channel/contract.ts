@@ -11,14 +11,6 @@ import type { PublishOptions } from "../router/contract.ts";
 
 export type { Member, MessageInfo };
 
-/** Logical ports (not TCP ports) that identify channel traffic on the links between nodes. */
-export const SUBSCRIPTIONS_PORT = 9;
-export const MEMBERS_PORT = 10;
-export const CHANNEL_REQUESTS_PORT = 11;
-export const CHANNEL_LISTS_PORT = 12;
-export const CLOSE_NOTICES_PORT = 13;
-export const CLOSE_REQUESTS_PORT = 14;
-
 /** Options for the channels whose name matches a pattern. Use the same options on all nodes. */
 export interface ChannelOptions {
   /**

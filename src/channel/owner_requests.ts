@@ -1,10 +1,10 @@
 import type { Route } from "../directory/contract.ts";
 import type { Directory } from "../directory/directory.ts";
 import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { CHANNEL_REQUESTS_PORT } from "../link/ports.ts";
 import { checkId } from "../router/checks.ts";
 import type { NodeRequestOptions, NodeRequestsContext } from "../router/node_requests.ts";
 import { ChannelRequests, type Handlers } from "./channel_requests.ts";
-import { CHANNEL_REQUESTS_PORT } from "./contract.ts";
 
 /** The maximum number of attempts of one request if the client keeps reconnecting. */
 const ATTEMPTS_MAX = 5;

@@ -1,5 +1,5 @@
 import { CONTROL, type Session } from "../link/contract.ts";
-import { MEMBERS_PORT } from "./contract.ts";
+import { MEMBERS_PORT } from "../link/ports.ts";
 
 /**
  * The one-byte frames by which a node tells a peer whether the node had joined the cluster before their session

@@ -1,11 +1,11 @@
 import type { Clock } from "../lib/clock.ts";
 import type { Links } from "../link/contract.ts";
+import { CLOSE_NOTICES_PORT, CLOSE_REQUESTS_PORT } from "../link/ports.ts";
 import { checkClose } from "../router/checks.ts";
 import type { Joined } from "../router/contract.ts";
 import type { NodeRequestsContext } from "../router/node_requests.ts";
 import { type Audiences, userAudience } from "./audiences.ts";
 import { ChannelRequests, skipUnreachable } from "./channel_requests.ts";
-import { CLOSE_NOTICES_PORT, CLOSE_REQUESTS_PORT } from "./contract.ts";
 import type { Close, RecentCloses } from "./recent_closes.ts";
 
 /** How long `User.close()` waits for a node that has no known connections of the user, in ms. */

@@ -17,7 +17,16 @@ import type { OutgoingStream } from "../stream/outgoing.ts";
 import type { FlotillaError } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 
-export type * from "../channel/contract.ts";
+export type {
+  Channel,
+  ChannelOptions,
+  ChannelPublishOptions,
+  ChannelsOptions,
+  Member,
+  MemberOptions,
+  MessageInfo,
+  User,
+} from "../channel/contract.ts";
 export type { ConnectionInfo, ConnectionPage, ListOptions };
 export type {
   DeliverOptions,

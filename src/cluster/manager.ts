@@ -1,37 +1,24 @@
 import { Channels } from "../channel/channels.ts";
 import { describeChannels } from "../channel/contract.ts";
-import { decodeFromClient, encodePong, isErrorReply, isPing, KIND, withoutData } from "../client_protocol.ts";
-import type { LocalConnection } from "../connection/local_connection.ts";
-import type { Pace } from "../connection/outbox.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
-import type { Bytes } from "../lib/bytes.ts";
 import { every, type Timer } from "../lib/clock.ts";
 import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
 import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";
 import type { ClusterLinks } from "../link/links.ts";
+import { GREETING_PORT, NODE_REQUESTS_PORT, RAFT_PORT, STATUS_PORT } from "../link/ports.ts";
 import { Callbacks } from "../load/callbacks.ts";
 import { balances, openAccount } from "../load/ledger.ts";
-import {
-  RAFT_PORT,
-  type RaftPart,
-  type Recovered,
-  type ReplicatedMap,
-  type WaitOptions,
-} from "../raft/contract.ts";
-import {
-  type DeliverOptions,
-  NODE_REQUESTS_PORT,
-  type Published,
-  ROUTER_DEFAULTS,
-} from "../router/contract.ts";
+import type { RaftPart, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
+import { type DeliverOptions, type Published, ROUTER_DEFAULTS } from "../router/contract.ts";
 import { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { ClusterStreams } from "../stream/streams.ts";
 import { Admittance } from "./admittance.ts";
+import { BackDoor } from "./back_door.ts";
 import type {
   BroadcastOptions,
   Cluster,
@@ -43,27 +30,17 @@ import type {
   DrainOptions,
   DrainReport,
   ListOptions,
-  RejectionKind,
 } from "./contract.ts";
 import { Drain, type DrainParts } from "./drain.ts";
 import { type DrainSettings, resolveDrainOptions } from "./drain_options.ts";
-import { ConnectionHealth } from "./health.ts";
 import { Joining } from "./joining.ts";
-import { NodeStatuses, STATUS_PORT } from "./node_status.ts";
+import { NodeStatuses } from "./node_status.ts";
 import { type ResolvedOptions, routerOptionsOf, streamOptionsOf } from "./options.ts";
 import { NO_RAFT, Overview } from "./overview.ts";
+import { OwnConnections } from "./own_connections.ts";
 import type { RankWeights } from "./rank_targets.ts";
 import { Rebalance } from "./rebalance.ts";
 import { Redirects } from "./redirects.ts";
-
-/** An empty tags object, shared by all untagged connections to save memory. */
-const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
-
-/**
- * The manager's service id on the links between nodes (not a TCP port). The manager sends nothing. It
- * registers only to emit `nodeup` and `nodedown`, after all other services have handled the change.
- */
-const MANAGER_PORT = 4;
 
 /** The parts of a node, wired by `createCluster()` or by hand. */
 export interface ClusterParts {
@@ -88,21 +65,9 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly #nodeRequests: NodeRequests;
   readonly #statuses: NodeStatuses;
   readonly #overview: Overview;
-  readonly #connections: ConnectionHealth;
+  readonly #connections: OwnConnections;
+  readonly #backDoor: BackDoor;
   readonly #events: Emitter<ClusterEvents>;
-  readonly #rejected: Record<RejectionKind, number> = {
-    "unauthorized": 0,
-    "origin": 0,
-    "bad-request": 0,
-    "too-large": 0,
-    "slow-consumer": 0,
-    "replaced": 0,
-    "too-many": 0,
-    "unfinished": 0,
-    "vanished": 0,
-    "handler-failed": 0,
-  };
-  #provider: ConnectionProvider | undefined;
   readonly #drainParts: DrainParts;
   /** The drain in progress, or an idle instance ready for the next drain. */
   #drain: Drain;
@@ -111,7 +76,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   #health: Timer | undefined;
   readonly #joining: Joining;
   readonly #admittance: Admittance;
-  #repairs = 0;
   #stopping: Promise<DrainReport> | undefined;
 
   constructor(parts: ClusterParts) {
@@ -151,7 +115,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#events = new Emitter(logger);
     this.#statuses = new NodeStatuses(links, !this.#takesNoClients);
     this.#overview = new Overview({ ...parts, statuses: this.#statuses });
-    this.#connections = new ConnectionHealth(directory);
+    this.#connections = new OwnConnections({ ...parts, channels: this.#channels, events: this.#events });
     this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
     this.#admittance = new Admittance(links, clock);
     // Guests and witnesses need the option only if they use channels.
@@ -173,12 +137,21 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       events: this.#events,
     };
     this.#drain = new Drain(this.#drainParts);
+    this.#backDoor = new BackDoor(this, {
+      ...this.#drainParts,
+      ...parts,
+      streams: this.#streams,
+      channels: this.#channels,
+      nodeRequests: this.#nodeRequests,
+      turnAway: (endpoint, ownId, requestUrl) => this.#turnAway(endpoint, ownId, requestUrl),
+    });
     if (options.rebalance) {
       this.#rebalance = new Rebalance({ ...this.#drainParts, directory, statuses: this.#statuses });
     }
     this.#statuses.own = { publicUrl: options.publicUrl ?? null, draining: this.#takesNoClients };
     links.register(STATUS_PORT, this.#statuses);
-    links.register(MANAGER_PORT, {
+    // Registers last, to emit `nodeup` and `nodedown` after all other services have handled the change.
+    links.register(GREETING_PORT, {
       up: ({ nodeId, incarnation }) => this.#events.emit("nodeup", { nodeId, incarnation }),
       down: ({ nodeId, incarnation }, reason) =>
         this.#events.emit("nodedown", { nodeId, incarnation, reason }),
@@ -190,7 +163,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     raft?.events.on("leaderchange", (event) => this.#events.emit("leaderchange", event));
     raft?.events.on("statechange", (event) => this.#events.emit("statechange", event));
     raft?.events.on("storagechange", (event) => this.#events.emit("storagechange", event));
-    directory.onLost((connection) => this.#replaced(connection));
     if (logger !== silentLogger) this.#reportUndelivered();
     links.onFatal = (error) => {
       this.#events.emit("fatal", error);
@@ -245,7 +217,10 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     directory.joining = true;
     this.#admittance.start();
     this.#channels.start();
-    this.#health = every(options.clock, options.healthCheckIntervalMs, () => this.#checkHealth());
+    this.#health = every(options.clock, options.healthCheckIntervalMs, () => {
+      this.#admittance.check();
+      this.#connections.checkHealth();
+    });
     this.#rebalance?.start();
     try {
       await raft?.start();
@@ -378,7 +353,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   /** Sets the provider from which `registerConnection()` gets the socket if the caller passes none. */
   setConnectionProvider(provider: ConnectionProvider): void {
-    this.#provider = provider;
+    this.#connections.provider = provider;
   }
 
   /**
@@ -391,35 +366,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     details: Partial<ConnectionDetails> = {},
     sink?: ConnectionSink,
   ): void {
-    this.#checkNotStopped("register", connectionId);
-    const given = sink ?? this.#provider?.get(connectionId);
-    if (given === undefined) {
-      const why = "the connection provider has no such connection";
-      throw new FlotillaError("not-found", `cannot register ${shown(connectionId)}: ${why}`);
-    }
-    this.#register(connectionId, details, given, sink === undefined);
-  }
-
-  #register(
-    connectionId: string,
-    details: Partial<ConnectionDetails>,
-    sink: ConnectionSink,
-    provided: boolean,
-  ): void {
-    checkRegistration(connectionId, details, sink);
-    const { directory, outboxes, options } = this.#parts;
-    const { endpoint = "/ws", remoteAddress = null, userId = null, ownId = false, tags = NO_TAGS } = details;
-    const connectedAt = details.connectedAt ?? options.clock.wallTime();
-    const complete = { endpoint, remoteAddress, connectedAt, userId, ownId, tags };
-    const earlier = directory.localConnection(connectionId);
-    const outbox = earlier?.outbox.sink === sink ? earlier.outbox : outboxes.open(sink);
-    const connection = directory.register(connectionId, complete, outbox, provided);
-    if (earlier?.outbox === outbox) return this.#channels.changed(connection, earlier);
-    // `opened()` must run while the new connection is still registered. So it runs before `#replaced()`,
-    // whose listeners may unregister that connection.
-    this.#channels.opened(connection);
-    if (earlier !== undefined) this.#replaced(earlier);
-    this.#events.emit("connectionopen", { connectionId, endpoint });
+    if (this.#state === "stopped") throw notRunning(`register ${shown(connectionId)}`, false);
+    this.#connections.register(connectionId, details, sink);
   }
 
   /**
@@ -427,94 +375,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
    * connection's socket, the connection stays registered.
    */
   unregisterConnection(connectionId: string, sink?: ConnectionSink): void {
-    const connection = this.#parts.directory.localConnection(connectionId);
-    if (connection !== undefined && (sink ?? connection.outbox.sink) === connection.outbox.sink) {
-      this.#forget(connection);
-    } else if (sink !== undefined) this.#parts.outboxes.socketClosed(sink);
-  }
-
-  // --- For `serve()` ---
-
-  /**
-   * Returns null while this node accepts clients. Otherwise returns the close reason for a client that
-   * connects to `endpoint`. A node refuses clients before `start()`, after `drain()` and after `shutdown()`.
-   * Witnesses and guests always refuse them. `ownId` is the id that the client supplied, or null. For
-   * `requestUrl`, see `ConnectionSink`.
-   */
-  turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
-    const isDraining = this.#statuses.own.draining && !this.#drain.isGivingNotice;
-    if (isDraining) return this.#drain.turnAway(endpoint, ownId, requestUrl);
-    if (this.running) return null;
-    if (this.#state === "new") {
-      const { logger } = this.#parts.options;
-      logger.warn("refused a client, because this node was not started: call start() of the cluster");
-    }
-    return NOWHERE;
-  }
-
-  /**
-   * Frees memory for one more client, by disconnecting slow clients if necessary. Returns whether there is
-   * enough memory.
-   */
-  makeRoomForClient(): boolean {
-    return this.#parts.outboxes.memory.makeRoom(0, false);
-  }
-
-  /** See `Serving.clientFrame`. */
-  clientFrame(connectionId: string, sink: ConnectionSink, frame: Bytes): void {
-    const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
-    if (outbox?.sink !== sink) return;
-    const reply = frame[0] === KIND.reply ? decodeFromClient(frame) : undefined;
-    if (reply?.kind === "reply") return this.#parts.router.replied(outbox, reply);
-    if (!isPing(frame)) return this.#streams.clientFrame(outbox, frame);
-    // Skips the pong if messages are queued for the client, because any message shows that this node is
-    // alive. If every ping got a pong, a client that pings but never reads could fill this node's memory with
-    // pongs. The pong is sent like a reply, so that a redirected client gets it while it waits for its last replies.
-    if (outbox.queuedBytes === 0) void outbox.queueReply(encodePong());
-  }
-
-  /** See `Serving.reply`. */
-  reply(connectionId: string, sink: ConnectionSink, frame: Promise<Bytes>, pace?: Pace): Promise<void> {
-    const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
-    if (outbox?.sink !== sink) return Promise.resolve();
-    outbox.openRequests++;
-    return frame.then((reply) => {
-      // Any client can cause errors, so they must not prolong a burst.
-      if (outbox.sendReply(reply, isErrorReply(reply) ? "burst" : pace)) return void outbox.openRequests--;
-      // The outbox is full. Replaces a long reply with a short error, so that pending replies cannot
-      // exhaust memory.
-      reply = withoutData(reply);
-      const sent = outbox.queueReply(reply).then(() => void outbox.openRequests--);
-      sink.replyWaits?.(sent);
-    });
-  }
-
-  /** See `Serving.channels`. */
-  get clientChannels(): Channels {
-    return this.#channels;
-  }
-
-  /** Makes shutdown wait until a client message has been handled. See `Serving.handling`. */
-  handling(handled: Promise<unknown>): void {
-    const { unhandled } = this.#drainParts;
-    unhandled.messages++;
-    const end = (): void => void unhandled.messages--;
-    handled.then(end, end);
-  }
-
-  /** See `Serving.beforeStop`. */
-  beforeStop(flush: () => Promise<unknown>): void {
-    this.#drainParts.flushes.push(flush);
-  }
-
-  /** See `Serving.isolateRequests`. */
-  isolateRequests(name: string): void {
-    this.#nodeRequests.isolate(name);
-  }
-
-  /** Counts one rejection for `stats()`. */
-  countRejection(kind: RejectionKind): void {
-    this.#rejected[kind]++;
+    this.#connections.unregister(connectionId, sink);
   }
 
   // --- Information about the cluster ---
@@ -613,8 +474,12 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       streams: this.#streams.inFlight,
       links: links.stats(),
       memory: balances(),
-      repairs: this.#repairs + directory.stats().repairs + this.#channels.repairs,
-      rejected: { ...this.#rejected, "slow-consumer": slowConsumers },
+      repairs: this.#connections.repairs + directory.stats().repairs + this.#channels.repairs,
+      rejected: {
+        ...this.#backDoor.rejected,
+        replaced: this.#connections.replacements,
+        "slow-consumer": slowConsumers,
+      },
     };
   }
 
@@ -684,10 +549,6 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     }
   }
 
-  #checkNotStopped(action: string, connectionId: string): void {
-    if (this.#state === "stopped") throw notRunning(`${action} ${shown(connectionId)}`, false);
-  }
-
   get #raft(): RaftPart {
     const { raft } = this.#parts;
     if (raft === undefined) {
@@ -718,65 +579,19 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     // The directory must stop after the links, because ending a peer session still updates the directory.
     directory.stop();
     this.#channels.end();
-    for (const connection of [...directory.localConnections()]) this.#forget(connection);
+    for (const connection of [...directory.localConnections()]) this.#connections.forget(connection);
     return report;
   }
 
-  /**
-   * Closes the socket of a connection after a newer connection has taken its id, on this node or on another
-   * one.
-   */
-  #replaced(connection: LocalConnection): void {
-    const { connectionId, outbox } = connection;
-    this.countRejection("replaced");
-    this.#channels.replaced(connection);
-    this.#parts.outboxes.replace(outbox, CLOSE.replaced, "a newer connection has this id");
-    this.#events.emit("connectionclose", { connectionId });
-  }
-
-  /** Removes a connection after its socket has closed or the application has unregistered it. */
-  #forget(connection: LocalConnection): void {
-    const { connectionId, handle, outbox } = connection;
-    outbox.closed();
-    this.#channels.closed(connection);
-    if (!this.#parts.directory.unregister(connectionId, handle)) return;
-    this.#events.emit("connectionclose", { connectionId });
-  }
-
-  #checkHealth(): void {
-    const { directory, options } = this.#parts;
-    this.#admittance.check();
-    directory.verify();
-    this.#repairs += this.#channels.verify();
-    let stale = 0;
-    try {
-      for (const { connection, sink } of this.#connections.stale(this.#provider)) {
-        stale++;
-        if (sink === undefined) this.#forget(connection);
-        else this.#register(connection.connectionId, connection.details, sink, true);
-      }
-    } catch (thrown) {
-      // The application's `ConnectionProvider` may throw, and that must not crash the process.
-      options.logger.error("the health check failed", describeThrown(thrown));
+  /** See `Serving.turnAway`. */
+  #turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
+    const isDraining = this.#statuses.own.draining && !this.#drain.isGivingNotice;
+    if (isDraining) return this.#drain.turnAway(endpoint, ownId, requestUrl);
+    if (this.running) return null;
+    if (this.#state === "new") {
+      const { logger } = this.#parts.options;
+      logger.warn("refused a client, because this node was not started: call start() of the cluster");
     }
-    this.#repairs += stale;
-    if (stale > 0) {
-      options.logger.warn("the health check found connections whose socket was closed or replaced", {
-        count: stale,
-      });
-    }
+    return NOWHERE;
   }
-}
-
-/** Validates the arguments of `registerConnection()`, because JavaScript callers have no type checks. */
-function checkRegistration(connectionId: string, details: unknown, sink: Partial<ConnectionSink>): void {
-  const problem = typeof details !== "object" || details === null
-    ? `the details must be an object such as { endpoint: "/chat" }, not ${shown(details)}`
-    : "endpoint" in details && !String(details.endpoint ?? "/").startsWith("/")
-    ? `an endpoint begins with a slash, unlike ${shown(details.endpoint)}`
-    : typeof sink.bufferedBytes !== "number"
-    ? "the socket has no bufferedBytes; wrap a WebSocket with `add` of a DefaultConnectionProvider"
-    : undefined;
-  if (problem === undefined) return;
-  throw new FlotillaError("invalid-option", `cannot register connection ${shown(connectionId)}: ${problem}`);
 }

@@ -9,10 +9,8 @@ import {
   type LinkService,
   type Session,
 } from "../link/contract.ts";
+import { STATUS_PORT } from "../link/ports.ts";
 import { checkPublicUrl } from "./options.ts";
-
-/** The link port (a service id, not a TCP port) for node status frames. */
-export const STATUS_PORT = 3;
 
 /** The status that a node advertises to its peers. */
 export interface NodeStatus {

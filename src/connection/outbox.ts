@@ -3,8 +3,8 @@ import type { Clock } from "../lib/clock.ts";
 import { CLOSE } from "../lib/close_codes.ts";
 import { Deque } from "../lib/deque.ts";
 import type { Unsubscribe } from "../lib/events.ts";
-import { MESSAGE_BYTES_MAX_DEFAULT } from "../lib/limits.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
+import { Fill, type Pace } from "./fill.ts";
 import type { ConnectionSink } from "./sink.ts";
 
 /** The outcome of one `send()`. A subset of `Outcome` in `lib/outcome.ts`. */
@@ -51,14 +51,6 @@ export const OUTBOX_DEFAULTS: OutboxOptions = {
 
 /** A fixed overhead counted for each queued message, so that empty messages also count towards the limit. */
 const MESSAGE_OVERHEAD_BYTES = 64;
-/** The maximum number of bytes queued in a burst: enough for one message of the default maximum size. */
-const BURST_BYTES_MAX = MESSAGE_BYTES_MAX_DEFAULT;
-/**
- * The duration of a burst is measured in steps of this many ms. A long turn of the event loop then counts as
- * one step only, which is fair because sockets send nothing while the node is blocked.
- */
-const BURST_STEP_MS = 100;
-
 /**
  * The memory overhead of a queued message, in bytes. Includes the objects that are allocated to send the
  * message and to report its outcome.
@@ -98,27 +90,6 @@ interface Entry {
 }
 
 /**
- * How a message affects a burst (see `Outbox.full`):
- * - `single`: it does not begin a burst.
- * - `burst`: it begins a burst if it fills the queue, or finds it full.
- * - `delayed`: the node has held it back from an earlier turn of the event loop. So it belongs to the burst even
- *   if the burst has already timed out.
- */
-export type Pace = "single" | "burst" | "delayed";
-
-/**
- * Exists from the moment when a message fills the queue until the client has read that message, or until the queue
- * is half empty.
- */
-interface Burst {
-  /** When `#settledWeight` reaches this value, the client has read the message that began the burst. */
-  readAt: number;
-  isOver: boolean;
-  /** The value of `Outbox.leftBytes` one to two steps ago. Undefined in the burst's first turn of the event loop. */
-  earlierLeftBytes?: number;
-}
-
-/**
  * Sends messages to one client of this node in order, limits how many bytes may wait, and reports the outcome
  * of each message.
  *
@@ -152,15 +123,7 @@ export class Outbox implements Consumer {
    * is due when the total of freed bytes (`#totalHeldBytes - #heldBytes`) reaches this value.
    */
   #roundEnd = 0;
-  /** The weight of all messages in both queues: how many of their bytes count towards `outboxBytesMax`. */
-  #weight = 0;
-  /** The total number of bytes ever added to `#weight`. */
-  #acceptedWeight = 0;
-  /** Messages up to this position in `#acceptedWeight` do not count towards `outboxBytesMax`. */
-  #exemptTo = 0;
-  /** Where the latest oversized message outside a burst ends, as a position in `#acceptedWeight`. */
-  #longTo = 0;
-  #burst: Burst | undefined = undefined;
+  readonly #fill: Fill;
   #writableListeners: (() => void)[] | undefined = undefined;
   #closeListeners: Set<() => void> | undefined = undefined;
   /** `finished`: the outbox accepts no more messages, but has not closed the socket. */
@@ -178,6 +141,7 @@ export class Outbox implements Consumer {
     this.#clock = clock;
     this.#counters = counters;
     this.#memory = memory;
+    this.#fill = new Fill(this, clock, memory);
   }
 
   /** How many bytes this outbox has accepted and not yet passed to the kernel. */
@@ -201,17 +165,10 @@ export class Outbox implements Consumer {
   }
 
   /**
-   * Whether the outbox has no room for another message, because `outboxBytesMax` bytes are queued.
-   *
-   * A long queue does not prove that the client is slow: messages can arrive faster than any socket sends them.
-   * So a message that fills the queue begins a burst, which lasts `SLOW_MS` or until `BURST_BYTES_MAX` bytes wait.
-   * Afterwards, `outboxBytesMax` more bytes may wait behind the burst. The next burst can begin once the client
-   * has read the message that began this one, or once the queue has been half empty. A single long message is
-   * exempt like a burst, once the client has read the previous one.
+   * Whether the outbox has no room for another message, because `outboxBytesMax` bytes are queued: see `Fill`.
    */
   get full(): boolean {
-    if (this.#weight < BURST_BYTES_MAX && this.#isBurstGrowing) return false;
-    return this.#isAtLimit;
+    return this.#fill.isFull;
   }
 
   /**
@@ -260,11 +217,7 @@ export class Outbox implements Consumer {
     mayUseReserve = false,
   ): void {
     const state = this.#state;
-    if (bounded && this.full) {
-      // A message with the pace `single` may have filled the queue without starting a burst. Start one now.
-      if (pace !== "single") this.#burst ??= this.#beginBurst();
-      if (this.full) return this.#refuse(done);
-    }
+    if (bounded && !this.#fill.admits(pace)) return this.#refuse(done);
     const heldBytes = bytes + MESSAGE_MEMORY_BYTES;
     const keepsUp = this.#heldBytes < this.options.sinkBytesMax;
     if (bounded && !this.#memory.makeRoom(heldBytes, keepsUp || mayUseReserve)) return done("backpressure");
@@ -275,12 +228,10 @@ export class Outbox implements Consumer {
     const entry: Entry = { data, bytes, weight, done, expiresAt: Infinity, end: 0 };
     this.#queuedBytes += bytes;
     this.#counters.queuedBytes += bytes;
-    this.#weight += weight;
-    this.#acceptedWeight += weight;
     this.#heldBytes += heldBytes;
     this.#totalHeldBytes += heldBytes;
     if (this.#roundEnd === 0 && this.#heldBytes > this.#memory.sparedBytes) this.#tellMemory();
-    if (bounded && this.#weight >= this.options.outboxBytesMax) this.#exempt(weight, pace);
+    if (bounded) this.#fill.add(weight, pace);
     // Reads `bufferedBytes` only when necessary: on Deno, the read accounts for a tenth of the delivery time.
     const room = this.#handed.size === 0 || this.#bufferedBytes < this.options.sinkBytesMax;
     // After `finish()`, the message goes straight to the socket even if the socket's buffer is full. The
@@ -344,7 +295,7 @@ export class Outbox implements Consumer {
     (this.#writableListeners ??= []).push(listener);
     // If this queue has room, then the caller is blocked by the memory limit that all clients share. No event
     // fires when shared memory is freed, so retry after `SLOW_MS`. By then, slow consumers can be evicted.
-    if (this.#isHalfEmpty) this.#clock.timer(SLOW_MS, () => this.#tellIfWritable());
+    if (this.#fill.isHalfEmpty) this.#clock.timer(SLOW_MS, () => this.#tellIfWritable());
   }
 
   /** Calls `listener` once, when `open` becomes false. If `open` is already false, calls `listener` now. */
@@ -415,8 +366,6 @@ export class Outbox implements Consumer {
   }
 
   #refuse(done: (outcome: SendOutcome) => void): void {
-    // The client is too slow. Further bursts would only keep its queue long, so it must catch up first.
-    if (this.#burst !== undefined) this.#burst.readAt = Infinity;
     if (this.options.slowConsumer !== "close" || this.departing) return done("backpressure");
     this.retire();
     this.#counters.slowConsumers++;
@@ -519,73 +468,11 @@ export class Outbox implements Consumer {
   #settle(entry: Entry, outcome: SendOutcome): void {
     this.#queuedBytes -= entry.bytes;
     this.#counters.queuedBytes -= entry.bytes;
-    this.#weight -= entry.weight;
-    // A sender that keeps several MiB in flight never lets the queue of a fast client become half empty.
-    if (this.#burst !== undefined && (this.#isHalfEmpty || this.#settledWeight >= this.#burst.readAt)) {
-      this.#burst = undefined;
-    }
+    this.#fill.remove(entry.weight);
     this.#heldBytes -= entry.bytes + MESSAGE_MEMORY_BYTES;
     this.#memory.give(entry.bytes + MESSAGE_MEMORY_BYTES);
     if (this.#roundEnd > 0 && this.#totalHeldBytes - this.#heldBytes >= this.#roundEnd) this.#tellMemory();
     entry.done(outcome);
-  }
-
-  /**
-   * Called after a message was accepted and the queue has reached `outboxBytesMax`. If the message belongs to a
-   * burst, exempts all queued messages from that limit.
-   */
-  #exempt(weight: number, pace: Pace): void {
-    const begins = this.#isAtLimit && pace !== "single" && this.#burst === undefined;
-    if (begins) this.#burst = this.#beginBurst();
-    const hadRoom = this.#weight - weight < BURST_BYTES_MAX;
-    const isInBurst = begins || (hadRoom && (pace === "delayed" || this.#isBurstGrowing));
-    if (isInBurst) this.#exemptTo = this.#acceptedWeight;
-    else if (weight >= this.options.outboxBytesMax) {
-      this.#exemptTo = this.#countedFrom;
-      this.#longTo = this.#acceptedWeight;
-    }
-  }
-
-  /** Whether the messages that count towards `outboxBytesMax` have reached it. */
-  get #isAtLimit(): boolean {
-    return this.#acceptedWeight - this.#countedFrom >= this.options.outboxBytesMax;
-  }
-
-  /** Messages after this position in `#acceptedWeight` count towards `outboxBytesMax`. */
-  get #countedFrom(): number {
-    const settled = this.#settledWeight;
-    return this.#exemptTo > settled ? this.#exemptTo : Math.max(this.#longTo, settled);
-  }
-
-  /** The total weight of all messages that have left the queues. */
-  get #settledWeight(): number {
-    return this.#acceptedWeight - this.#weight;
-  }
-
-  #beginBurst(): Burst {
-    const burst: Burst = { readAt: this.#acceptedWeight, isOver: false };
-    let { leftBytes } = this;
-    const step = (leftMs: number): void => {
-      burst.isOver = leftMs <= 0;
-      if (burst.isOver || this.#burst !== burst) return;
-      burst.earlierLeftBytes = leftBytes;
-      leftBytes = this.leftBytes;
-      this.#clock.timer(BURST_STEP_MS, () => step(leftMs - BURST_STEP_MS));
-    };
-    this.#clock.timer(0, () => step(SLOW_MS));
-    return burst;
-  }
-
-  /**
-   * Whether a burst still takes messages. After its first turn, either half of the node's memory must be free, or
-   * the socket must keep taking data. Otherwise, a few clients that never read could use up the memory before they
-   * count as slow.
-   */
-  get #isBurstGrowing(): boolean {
-    const burst = this.#burst;
-    if (burst === undefined || burst.isOver) return false;
-    if (this.#memory.used <= this.#memory.bytesMax / 2) return true;
-    return this.leftBytes > (burst.earlierLeftBytes ?? -1);
   }
 
   #tellClosed(): void {
@@ -596,11 +483,7 @@ export class Outbox implements Consumer {
   }
 
   #tellIfWritable(): void {
-    if (this.#isHalfEmpty) this.#tellWritable();
-  }
-
-  get #isHalfEmpty(): boolean {
-    return this.#weight * 2 <= this.options.outboxBytesMax;
+    if (this.#fill.isHalfEmpty) this.#tellWritable();
   }
 
   #tellWritable(): void {

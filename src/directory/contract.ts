@@ -8,9 +8,6 @@ import type { Links } from "../link/contract.ts";
 import type { ReplicationStats } from "../replica/stats.ts";
 import type { DirectoryOptions } from "./options.ts";
 
-/** The link port (a service id, not a TCP port) for directory frames. */
-export const DIRECTORY_PORT = 1;
-
 /** The owner of a connection, according to this node's directory. */
 export interface Route {
   readonly nodeId: string;

@@ -13,21 +13,21 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
 import { CONTROL, type Lane, type LinkService, type Session } from "../link/contract.ts";
-import { ConnectionList } from "./connection_list.ts";
-import {
-  type ConnectionPage,
-  type Description,
-  DIRECTORY_PORT,
-  type DirectoryContext,
-  type DirectoryStats,
-  type ListOptions,
-  type Route,
-} from "./contract.ts";
+import { DIRECTORY_PORT } from "../link/ports.ts";
 import { Claims } from "../replica/claims.ts";
 import type { Digest } from "../replica/digest.ts";
 import { Replication } from "../replica/replication.ts";
 import { emptyReplicationStats } from "../replica/stats.ts";
 import { isReplicaFrame, type OwnerState } from "../replica/wire.ts";
+import { ConnectionList } from "./connection_list.ts";
+import type {
+  ConnectionPage,
+  Description,
+  DirectoryContext,
+  DirectoryStats,
+  ListOptions,
+  Route,
+} from "./contract.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "./options.ts";
 import { OwnConnections } from "./own_connections.ts";
 import { Resolver } from "./resolver.ts";

@@ -10,9 +10,6 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
 import { asList, asText, asTuple } from "../lib/shape.ts";
 
-/** The only link port on which every release ignores frames that it does not know. */
-export const GREETING_PORT = 4;
-
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
  * enabled by the leader before it is used (raft/membership/capabilities.ts).

@@ -13,7 +13,8 @@ import { type LinkOptions, resolveLinkOptions } from "./options.ts";
 import { PACKET } from "./packet.ts";
 import { tagOf } from "./packet_space.ts";
 import { PeerLink } from "./peer_link.ts";
-import { LINK_PORT, type LinkSession } from "./session.ts";
+import { LINK_PORT } from "./ports.ts";
+import type { LinkSession } from "./session.ts";
 
 const ANNOUNCE_INTERVAL_MS = 5_000;
 /** The maximum number of unauthenticated peers to track. */

@@ -5,7 +5,7 @@ import { FlotillaError } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { ClusterTransport, Path, TransportContext } from "../transport.ts";
-import { CAPABILITIES, encodeGreeting, type Greeting, GREETING_PORT } from "./capabilities.ts";
+import { CAPABILITIES, encodeGreeting, type Greeting } from "./capabilities.ts";
 import {
   CONTROL,
   type DownReason,
@@ -19,6 +19,7 @@ import {
 import type { Introduction } from "./handshake_wire.ts";
 import type { LinkOptions } from "./options.ts";
 import type { PacketSpace } from "./packet_space.ts";
+import { GREETING_PORT } from "./ports.ts";
 import { Services } from "./services.ts";
 import type { LinkSession } from "./session.ts";
 

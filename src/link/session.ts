@@ -5,7 +5,7 @@ import type { Logger } from "../lib/logger.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { ClusterTransport } from "../transport.ts";
 import type { Agreement } from "./agreement.ts";
-import { decodeGreeting, type Greeting, GREETING_PORT } from "./capabilities.ts";
+import { decodeGreeting, type Greeting } from "./capabilities.ts";
 import { CongestionWindow } from "./congestion.ts";
 import {
   CONTROL,
@@ -23,12 +23,10 @@ import type { LinkOptions } from "./options.ts";
 import { fragmentBytesMaxIn, Packer } from "./packer.ts";
 import { decodeItems, isEliciting, type ItemHandler, type PacketPlan, planBytes } from "./packet.ts";
 import type { PacketSpace } from "./packet_space.ts";
+import { GREETING_PORT, LINK_PORT } from "./ports.ts";
 import type { LinkQuality } from "./quality.ts";
 import { Recovery, type SentPacket } from "./recovery.ts";
 import type { Services } from "./services.ts";
-
-/** The port for the link layer's own frames, which are sent on the control lane. */
-export const LINK_PORT = 0;
 
 /** The flow-control window of the control lane, in bytes. */
 export const CONTROL_WINDOW_BYTES = 1_048_576;

@@ -2,9 +2,6 @@
 import type { Bytes } from "../lib/bytes.ts";
 import type { Emitter } from "../lib/events.ts";
 
-/** The link-layer port that identifies Raft's messages. It is not a TCP port. */
-export const RAFT_PORT = 5;
-
 export interface WaitOptions {
   /**
    * How long the call waits, in milliseconds. Default: the option `proposalTimeoutMs`, plus 5 seconds if the node

@@ -10,15 +10,15 @@ import { JOIN_MS_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
-import {
-  type NodeKnowledge,
-  RAFT_PORT,
-  type RaftEvents,
-  type RaftPart,
-  type RaftView,
-  type Recovered,
-  type ReplicatedMap,
-  type WaitOptions,
+import { RAFT_PORT } from "../link/ports.ts";
+import type {
+  NodeKnowledge,
+  RaftEvents,
+  RaftPart,
+  RaftView,
+  Recovered,
+  ReplicatedMap,
+  WaitOptions,
 } from "./contract.ts";
 import type { Message } from "./core/types.ts";
 import { LeaderDuties } from "./leader_duties.ts";

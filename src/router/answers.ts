@@ -2,7 +2,7 @@ import type { ReplyData } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Outcome } from "../lib/outcome.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
-import { ROUTER_PORT } from "./contract.ts";
+import { ROUTER_PORT } from "../link/ports.ts";
 import { encodeAnswers, encodeClientReply, type Run } from "./frames.ts";
 
 /** The maximum number of runs (groups of equal answers) in one frame. A run takes 11 bytes. */

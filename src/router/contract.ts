@@ -13,15 +13,6 @@ import { MESSAGE_BYTES_MAX_DEFAULT, TIMER_MS_MAX } from "../lib/limits.ts";
 
 export type { Published };
 
-/** The link port (not a TCP port) for the router's messages. */
-export const ROUTER_PORT = 2;
-
-/** The link port (not a TCP port) for the publisher's messages. */
-export const PUBLISHER_PORT = 7;
-
-/** The link port (not a TCP port) for requests between nodes. */
-export const NODE_REQUESTS_PORT = 8;
-
 /** The options for sending one message. */
 export interface DeliverOptions {
   /** How to send the message to the client. Default: `text` for a string, `binary` for bytes. */

@@ -6,8 +6,8 @@ import { FlotillaError } from "../lib/errors.ts";
 import { OUTCOMES } from "../lib/outcome.ts";
 import { takeRange } from "../lib/take_range.ts";
 import { MESSAGES, type SendResult, type Session } from "../link/contract.ts";
+import { ROUTER_PORT } from "../link/ports.ts";
 import { Answers } from "./answers.ts";
-import { ROUTER_PORT } from "./contract.ts";
 import { type Answer, type Call, CALL_OVERHEAD_BYTES, type Carrier } from "./delivery.ts";
 import { encodeMessage, messageOverheadBytes, RUN, type Run } from "./frames.ts";
 

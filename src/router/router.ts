@@ -7,8 +7,15 @@ import { FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
-import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
-import { CONTROL, MESSAGES } from "../link/contract.ts";
+import {
+  CONTROL,
+  type Lane,
+  type Links,
+  type LinkService,
+  MESSAGES,
+  type Session,
+} from "../link/contract.ts";
+import { ROUTER_PORT } from "../link/ports.ts";
 import { Requests } from "../link/requests.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { checkClose, checkId, checkTimeout, deliveryOf, jsonOf } from "./checks.ts";
@@ -17,7 +24,6 @@ import {
   type DeliverOptions,
   type InFlight,
   ROUTER_DEFAULTS,
-  ROUTER_PORT,
   type RouterOptions,
   type Wants,
 } from "./contract.ts";

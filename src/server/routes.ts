@@ -3,7 +3,7 @@ import { Hono, type HonoApp } from "../lib/hono.ts";
 import { callable, checkOptions, listOf, oneOf, type OptionRules, text, whole } from "../lib/option_rules.ts";
 import { isOrigin } from "./admission.ts";
 import { apiRoutes } from "./api/routes.ts";
-import { clientRoute } from "./clients.ts";
+import { clientRoute } from "./client_route.ts";
 import type { ClientOptions, ServerBindings } from "./contract.ts";
 import { refuseOtherMachines } from "./dev.ts";
 import { errorResponse, thrownResponse } from "./errors.ts";

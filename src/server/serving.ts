@@ -1,7 +1,7 @@
 import type { Channels } from "../channel/channels.ts";
 import type { Cluster, DrainOptions, RejectionKind } from "../cluster/contract.ts";
 import type { MemberOptions } from "../channel/contract.ts";
-import type { Pace } from "../connection/outbox.ts";
+import type { Pace } from "../connection/fill.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";

@@ -13,9 +13,6 @@
  */
 import type { Outcome } from "../lib/outcome.ts";
 
-/** Identifies stream frames on the links between nodes. Not a TCP port. */
-export const STREAM_PORT = 6;
-
 /** How a client receives a stream. */
 export type StreamDelivery =
   /**

@@ -1,7 +1,7 @@
 import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CONTROL, type Session, STREAMS } from "../link/contract.ts";
-import { STREAM_PORT } from "./contract.ts";
+import { STREAM_PORT } from "../link/ports.ts";
 import {
   type Abortion,
   type Credit,

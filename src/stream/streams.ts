@@ -8,18 +8,12 @@ import { Emitter } from "../lib/events.ts";
 import { checkConnectionIds } from "../lib/ids.ts";
 import type { Logger } from "../lib/logger.ts";
 import { arrived } from "../lib/outcome.ts";
-import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
-import { CONTROL, STREAMS } from "../link/contract.ts";
+import { CONTROL, type Lane, type Links, type LinkService, type Session, STREAMS } from "../link/contract.ts";
+import { STREAM_PORT } from "../link/ports.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { type CallingNode, StreamCall } from "./call.ts";
 import { checkStreamOptions, copyMetadata } from "./checks.ts";
-import {
-  STREAM_PORT,
-  type StreamOptions,
-  type StreamProgress,
-  type StreamResult,
-  type StreamsOptions,
-} from "./contract.ts";
+import type { StreamOptions, StreamProgress, StreamResult, StreamsOptions } from "./contract.ts";
 import { LocalPeer } from "./local_peer.ts";
 import { LocalStreams } from "./local_streams.ts";
 import { OutgoingStream } from "./outgoing.ts";

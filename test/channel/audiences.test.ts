@@ -1,12 +1,13 @@
 import { expect, test } from "bun:test";
 import { Audiences } from "../../src/channel/audiences.ts";
-import { CHANNELS_DEFAULTS, SUBSCRIPTIONS_PORT } from "../../src/channel/contract.ts";
+import { CHANNELS_DEFAULTS } from "../../src/channel/contract.ts";
 import { RecentCloses } from "../../src/channel/recent_closes.ts";
 import { UserCloser } from "../../src/channel/user_closer.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 import { CONTROL, type LinkService, type Session } from "../../src/link/contract.ts";
+import { SUBSCRIPTIONS_PORT } from "../../src/link/ports.ts";
 import { emptyDigest } from "../../src/replica/digest.ts";
 import { UNFINISHED_SNAPSHOTS_MAX } from "../../src/replica/options.ts";
 import { encodeFrame, type ReplicaFrame } from "../../src/replica/wire.ts";

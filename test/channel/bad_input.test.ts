@@ -345,7 +345,7 @@ describe("a client", () => {
     await room.remove("alice");
     expect(a.cluster.stats().links.bytesSent - before).toBeLessThan(50_000);
     await sim.clock.advance(2_000);
-    expect(await sim.settle(b.cluster.clientChannels.list({ limit: 10 }))).toEqual([]);
+    expect(await sim.settle(b.cluster.serving.channels.list({ limit: 10 }))).toEqual([]);
     await sim.stop();
   });
 

@@ -714,7 +714,7 @@ describe("members", () => {
     await sim.settle(Promise.all(ids.map((id) => a.cluster.channel("room:large").add(id, { info }))));
     const answered: string[] = [];
     const ask = (id: string, sink: FakeSink, name: string): Promise<unknown> =>
-      a.cluster.clientChannels.membersJson(id, sink, name, new TimeShare(sim.clock), () => {}).then(() =>
+      a.cluster.serving.channels.membersJson(id, sink, name, new TimeShare(sim.clock), () => {}).then(() =>
         answered.push(name)
       );
     const burst = sinks.map((sink, index) => ask(`member-${index}`, sink, "room:large"));
@@ -1312,7 +1312,7 @@ describe("members", () => {
       room.on(event, ({ connectionId }) => events.push(`${event} ${connectionId}`));
     }
     const eve = a.connectSdk("eve");
-    await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
+    await sim.settle(a.cluster.serving.channels.subscribe("eve", eve, "room:1", { presence: true }));
     a.connect("bob");
     await sim.settle(room.add("bob"));
     expect([events, eve.received.at(-1)?.[0]]).toEqual([["join eve", "leave eve", "join bob"], KIND.removed]);
@@ -1324,7 +1324,7 @@ describe("members", () => {
     const room = a.cluster.channel("room:1");
     const stop = room.on("join", ({ connectionId }) => a.cluster.unregisterConnection(connectionId));
     const eve = a.connectSdk("eve");
-    await sim.settle(a.cluster.clientChannels.subscribe("eve", eve, "room:1", { presence: true }));
+    await sim.settle(a.cluster.serving.channels.subscribe("eve", eve, "room:1", { presence: true }));
     stop();
     await sim.clock.advance(100);
     // Tracking without listeners has no visible effect, so the test counts the calls.
@@ -1861,7 +1861,7 @@ test.each(["a `leave` listener", "a socket that is sent `leave`"])(
     const socket = a.connect("1", Infinity, { userId: "ann" });
     await sim.settle(Promise.all([first.add("1"), second.add("1")]));
     const watcher = a.connectSdk("watcher");
-    await sim.settle(a.cluster.clientChannels.subscribe("watcher", watcher, "room:1", { presence: true }));
+    await sim.settle(a.cluster.serving.channels.subscribe("watcher", watcher, "room:1", { presence: true }));
     const change = (): void => a.cluster.registerConnection("1", { userId: "cat" }, socket);
     if (caller === "a `leave` listener") first.on("leave", change);
     else watcher.onReceived = change;

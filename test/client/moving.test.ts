@@ -120,7 +120,7 @@ function clientsThatMove(): void {
     await until("c knows it", () => c.cluster.getConnectionNodeId("stays") === "b");
     const streaming = c.cluster.deliverStream("stays", endless);
     const leaving = b.cluster.shutdown({ deadlineMs: 3_000 });
-    await until("it leaves", () => b.cluster.turnAway("/ws", null) !== null);
+    await until("it leaves", () => b.cluster.serving.turnAway("/ws", null) !== null);
     // The second id is so long that its redirect does not fit into a close reason.
     for (const id of ["late", "l".repeat(200)]) {
       const late = await connectTo(b, id);

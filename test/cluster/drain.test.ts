@@ -54,7 +54,7 @@ class Crowd {
       this.sim.clock.timer(1, () => node.cluster.unregisterConnection(id, sink));
       this.#follow(reason, ownId);
     };
-    const turnedAway = node.cluster.turnAway("/ws", ownId ? id : null);
+    const turnedAway = node.cluster.serving.turnAway("/ws", ownId ? id : null);
     if (turnedAway !== null) sink.close(1001, turnedAway);
     else node.cluster.registerConnection(id, { endpoint: "/ws", ownId }, sink);
     return sink;
@@ -304,10 +304,10 @@ describe("a leaving node", () => {
     );
     const leaving = a.cluster.shutdown();
     await sim.clock.runUntil(() => !a.cluster.running, 10_000);
-    expect(a.cluster.turnAway("/ws", "late")).toBe('{"redirect":"ws://b.test:80/ws?id=late"}');
+    expect(a.cluster.serving.turnAway("/ws", "late")).toBe('{"redirect":"ws://b.test:80/ws?id=late"}');
     await sim.settle(leaving);
-    expect(a.cluster.turnAway("/ws", "later")).toBe("{}");
-    expect(createCluster({ nodeId: "not started" }).turnAway("/ws", null)).toBe("{}");
+    expect(a.cluster.serving.turnAway("/ws", "later")).toBe("{}");
+    expect(createCluster({ nodeId: "not started" }).serving.turnAway("/ws", null)).toBe("{}");
     await sim.stop();
   });
 

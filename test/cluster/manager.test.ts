@@ -216,10 +216,10 @@ describe("a node of the cluster", () => {
     const sim = new SimCluster(7);
     const node = await sim.node("a");
     const sink = node.connect("alice");
-    node.cluster.clientFrame("alice", sink, encodePing());
+    node.cluster.serving.clientFrame("alice", sink, encodePing());
     expect(sink.received).toEqual([encodePong()]);
     sink.bytesPerMs = 0;
-    for (let ping = 0; ping < 3; ping++) node.cluster.clientFrame("alice", sink, encodePing());
+    for (let ping = 0; ping < 3; ping++) node.cluster.serving.clientFrame("alice", sink, encodePing());
     expect(sink.bufferedBytes).toBe(1);
     await sim.stop();
   });
@@ -229,7 +229,7 @@ describe("a node of the cluster", () => {
     const node = await sim.node("a");
     const sink = node.connectSdk("alice");
     await sim.settle(node.cluster.drain({ force: true }));
-    node.cluster.clientFrame("alice", sink, encodePing());
+    node.cluster.serving.clientFrame("alice", sink, encodePing());
     expect(sink.received).toEqual([encodeGoodbye(null), encodePong()]);
     await sim.stop();
   });
@@ -363,7 +363,7 @@ describe("a node of the cluster", () => {
     for (const call of calls) {
       await expect(call()).rejects.toThrow("this node was not started; first call start()");
     }
-    expect(cluster.turnAway("/ws", null)).toBe("{}");
+    expect(cluster.serving.turnAway("/ws", null)).toBe("{}");
     expect(warnings).toEqual([
       "refused a client, because this node was not started: call start() of the cluster",
     ]);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { DIRECTORY_PORT } from "../../src/directory/contract.ts";
 import { ClusterLinks } from "../../src/link/links.ts";
+import { DIRECTORY_PORT } from "../../src/link/ports.ts";
 import { LinkSession } from "../../src/link/session.ts";
 import { report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";

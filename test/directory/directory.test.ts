@@ -1,11 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { CONTROL, MESSAGES } from "../../src/link/contract.ts";
-import {
-  type ConnectionInfo,
-  type ConnectionPage,
-  DIRECTORY_PORT,
-  type ListOptions,
-} from "../../src/directory/contract.ts";
+import type { ConnectionInfo, ConnectionPage, ListOptions } from "../../src/directory/contract.ts";
+import { DIRECTORY_PORT } from "../../src/link/ports.ts";
 import { encodeFrame } from "../../src/replica/wire.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { agree, DETAILS, type Node, world } from "./nodes.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { DIRECTORY_PORT } from "../../src/directory/contract.ts";
+import { DIRECTORY_PORT } from "../../src/link/ports.ts";
 import { LANE_PENDING_BYTES_MAX, LOG_BYTES_MAX } from "../../src/replica/options.ts";
 import { decodeFrame, encodeFrame } from "../../src/replica/wire.ts";
 import { CONTROL } from "../../src/link/contract.ts";

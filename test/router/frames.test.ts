@@ -2,7 +2,8 @@ import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { CONTROL, type Lane, MESSAGES, STREAMS } from "../../src/link/contract.ts";
-import { ROUTER_PORT, WANTS } from "../../src/router/contract.ts";
+import { ROUTER_PORT } from "../../src/link/ports.ts";
+import { WANTS } from "../../src/router/contract.ts";
 import {
   decodeControl,
   decodeMessage,

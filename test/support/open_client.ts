@@ -1,6 +1,7 @@
 import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
 import { copyIdentity } from "../../src/server/admission.ts";
-import { type ClientHandlers, opener } from "../../src/server/clients.ts";
+import type { ClientHandlers } from "../../src/server/client.ts";
+import { opener } from "../../src/server/clients.ts";
 import type { Identity, ServedCluster } from "../../src/server/serving.ts";
 
 interface ClientOptions {

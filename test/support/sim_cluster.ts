@@ -50,7 +50,7 @@ export class SimClusterNode {
     const sdk = new FakeSdk(this.clock, bytesPerMs);
     sdk.say = (frame) => {
       try {
-        this.cluster.clientFrame(connectionId, sdk, frame);
+        this.cluster.serving.clientFrame(connectionId, sdk, frame);
       } catch {
         sdk.close(CLOSE.protocolError, "");
         this.cluster.unregisterConnection(connectionId, sdk);

@@ -7,10 +7,10 @@ import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { Emitter } from "../../lib/events.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { CONTROL, type Lane, type Links, type LinkService, type Session } from "../../link/contract.ts";
+import { RAFT_PORT } from "../../link/ports.ts";
 import {
   NO_KNOWLEDGE,
   type NodeKnowledge,
-  RAFT_PORT,
   type RaftEvents,
   type RaftPart,
   type RaftView,

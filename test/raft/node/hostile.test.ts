@@ -6,11 +6,11 @@ import { describe, expect, test } from "bun:test";
 import { type Bytes, concatBytes, unhex, utf8 } from "../../../src/lib/bytes.ts";
 import { encodeCbor } from "../../../src/lib/cbor.ts";
 import { CONTROL, type Lane, STREAMS } from "../../../src/link/contract.ts";
+import { RAFT_PORT } from "../../../src/link/ports.ts";
 import type { Message, Snapshot } from "../../../src/raft/core/types.ts";
 import { encodeFrame, type RaftFrame } from "../../../src/raft/peers/frames.ts";
 import { encodeMessage } from "../../../src/raft/peers/message_codec.ts";
 import { encodeSnapshot } from "../../../src/raft/storage/log_codec.ts";
-import { RAFT_PORT } from "../../../src/raft/contract.ts";
 import { ReplicatedState } from "../../../src/raft/state/replicated_state.ts";
 import { SimRaft, type SimRaftNode } from "../../support/sim_raft.ts";
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import { type Random, randomBelow } from "../../../src/lib/random.ts";
 import { CONTROL } from "../../../src/link/contract.ts";
+import { RAFT_PORT } from "../../../src/link/ports.ts";
 import { encodeFrame } from "../../../src/raft/peers/frames.ts";
-import { RAFT_PORT } from "../../../src/raft/contract.ts";
 import { Leaders, written } from "../../support/leaders.ts";
 import { report } from "../../support/measure.ts";
 import { scale } from "../../support/scale.ts";

@@ -1,0 +1,19 @@
+/** The ports of the links between nodes. Each names a service, and has nothing to do with TCP. They never change. */
+
+/** The link layer's own frames. */
+export const LINK_PORT = 0;
+export const DIRECTORY_PORT = 1;
+export const ROUTER_PORT = 2;
+export const STATUS_PORT = 3;
+/** The only port on which every release ignores frames that it does not know. */
+export const GREETING_PORT = 4;
+export const RAFT_PORT = 5;
+export const STREAM_PORT = 6;
+export const PUBLISHER_PORT = 7;
+export const NODE_REQUESTS_PORT = 8;
+export const SUBSCRIPTIONS_PORT = 9;
+export const MEMBERS_PORT = 10;
+export const CHANNEL_REQUESTS_PORT = 11;
+export const CHANNEL_LISTS_PORT = 12;
+export const CLOSE_NOTICES_PORT = 13;
+export const CLOSE_REQUESTS_PORT = 14;
