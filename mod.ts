@@ -51,11 +51,11 @@ export type * from "./src/connection/sink.ts";
 export { flotillaRoutes, type HostedOptions } from "./src/server/routes.ts";
 export { attach, type Attachment, type AttachOptions, type HttpServer } from "./src/server/attach.ts";
 export { acceptor, type AcceptorOptions, type Handshake } from "./src/server/acceptor.ts";
-export { type BunSocketHandlers, bunSockets, type BunWebSocket } from "./src/server/sockets/bun_sockets.ts";
-export type { ServerWebSocket } from "./src/server/sockets/standard_sockets.ts";
+export { type BunSocketHandlers, bunSockets, type BunWebSocket } from "./src/sockets/bun_sockets.ts";
+export type { ServerWebSocket } from "./src/sockets/standard_sockets.ts";
 export { type NodeListener, serve, type ServeOptions } from "./src/server/serve.ts";
 export { type HttpContext, upgrade } from "./src/server/upgrade.ts";
-export { listen } from "./src/server/listen.ts";
+export { listen } from "./src/sockets/listen.ts";
 export type {
   Listener,
   ListenOptions,
@@ -65,9 +65,15 @@ export type {
   ServerBindings,
   ServerEnv,
   UpgradeOptions,
-} from "./src/server/contract.ts";
-export type { ServerLimits } from "./src/server/limits.ts";
-export type { ApiRight, ChannelAccess, Identity, RouteOptions, ServedCluster } from "./src/server/serving.ts";
+} from "./src/sockets/contract.ts";
+export type { ServerLimits } from "./src/sockets/limits.ts";
+export type {
+  ApiRight,
+  ChannelAccess,
+  Identity,
+  RouteOptions,
+  ServedCluster,
+} from "./src/gateway/serving.ts";
 
 export { connect } from "./src/client/connect.ts";
 export type {
@@ -89,9 +95,9 @@ export type { Clock, Timer } from "./src/lib/clock.ts";
 export type { Unsubscribe } from "./src/lib/events.ts";
 export { type LogFields, type Logger, silentLogger } from "./src/lib/logger.ts";
 export type { Random } from "./src/lib/random.ts";
-export type { BrokerTls } from "./src/lib/broker_tls.ts";
-export type { TlsFiles } from "./src/lib/tls_files.ts";
-export type { Socket, SocketEvents } from "./src/lib/socket.ts";
+export type { BrokerTls } from "./src/net/broker_tls.ts";
+export type { TlsFiles } from "./src/net/tls_files.ts";
+export type { Socket, SocketEvents } from "./src/net/socket.ts";
 
 export * from "./src/deprecated/moved.ts";
 export * from "./src/deprecated/replaced.ts";

@@ -62,7 +62,7 @@ function compile() {
   }
   cpSync(join(root, "src/lib/vendor"), join(dist, "src/lib/vendor"), { recursive: true });
   for (const name of ["hono.js", "socket_io_adapter.js"]) {
-    const file = join(dist, "src/lib", name);
+    const file = join(dist, "src/runtime/packages", name);
     writeFileSync(file, withStaticImport(readFileSync(file, "utf8")));
   }
 }
@@ -96,8 +96,8 @@ async function copyAsCommonJs() {
   // Hono 5 is only an ES module. So the two files that load Hono get a copy of the packages.
   await build({
     ...settings,
-    entryPoints: ["hono.js", "node_server.js"].map((name) => join(dist, "src/lib", name)),
-    outdir: join(dist, "cjs/src/lib"),
+    entryPoints: ["hono.js", "node_server.js"].map((name) => join(dist, "src/runtime/packages", name)),
+    outdir: join(dist, "cjs/src/runtime/packages"),
     bundle: true,
     external: ["ws", "./npm_package.js"],
   });

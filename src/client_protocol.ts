@@ -69,10 +69,10 @@ import {
   utf8,
   viewOf,
 } from "./lib/bytes.ts";
-import { cutText } from "./lib/cut_text.ts";
+import { cutText } from "./lib/codec/cut_text.ts";
 import { FlotillaError, knownErrorCode, shown } from "./lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "./lib/limits.ts";
-import { mayBeLonger, utf8Length } from "./lib/utf8_length.ts";
+import { mayBeLonger, utf8Length } from "./lib/codec/utf8_length.ts";
 
 /** The name of the subprotocol. */
 export const SUBPROTOCOL = "flotilla.v1";

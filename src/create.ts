@@ -21,9 +21,9 @@ import {
 } from "./cluster/slow_heartbeats.ts";
 import { Outboxes } from "./connection/outboxes.ts";
 import { Directory } from "./directory/directory.ts";
-import { checkBrokerTlsFiles } from "./lib/broker_tls.ts";
-import { loadRedis } from "./lib/redis.ts";
-import { outdatedRuntime } from "./lib/runtime.ts";
+import { checkBrokerTlsFiles } from "./net/broker_tls.ts";
+import { loadRedis } from "./net/redis/redis.ts";
+import { outdatedRuntime } from "./runtime/runtime.ts";
 import { ClusterLinks } from "./link/links.ts";
 import { UNNAMED_WITNESS } from "./raft/options.ts";
 import type { Expectation } from "./raft/peers/identity.ts";
@@ -33,8 +33,8 @@ import { RedisRecords } from "./raft/witness/redis_records.ts";
 import { MemoryRaftStorage, type RaftStorage } from "./raft/storage/storage.ts";
 import { WitnessNode } from "./raft/witness/witness_node.ts";
 import { ClusterRouter } from "./router/router.ts";
-import { Replies } from "./server/replies.ts";
-import type { Serving } from "./server/serving.ts";
+import { Replies } from "./gateway/replies.ts";
+import type { Serving } from "./gateway/serving.ts";
 import type { ClusterTransport, ListedNode, NodeLister, SocketAcceptor } from "./transport.ts";
 
 /** A node that `serve` and `flotillaRoutes` accept. */

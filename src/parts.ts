@@ -46,9 +46,9 @@ export { WitnessNode, type WitnessNodeContext } from "./raft/witness/witness_nod
 export { RecordTable } from "./raft/witness/record_table.ts";
 export type { RouterOptions } from "./router/contract.ts";
 export { ClusterRouter, type RouterContext } from "./router/router.ts";
-export type { Serving } from "./server/serving.ts";
+export type { Serving } from "./gateway/serving.ts";
 export type { StreamsOptions } from "./stream/contract.ts";
 export { ClusterStreams, type StreamsContext, type StreamsInFlight } from "./stream/streams.ts";
 export { type Clock, systemClock, type Timer } from "./lib/clock.ts";
 export { type Random, systemRandom } from "./lib/random.ts";
-export type { StandardWebSocket } from "./lib/standard_socket.ts";
+export type { StandardWebSocket } from "./net/standard_socket.ts";

@@ -7,7 +7,7 @@
 import type { Clock } from "./lib/clock.ts";
 import type { Logger } from "./lib/logger.ts";
 import type { Random } from "./lib/random.ts";
-import type { Socket, SocketEvents } from "./lib/socket.ts";
+import type { Socket, SocketEvents } from "./net/socket.ts";
 
 /** An optional guarantee or property that a transport has beyond the basic contract. */
 export type TransportFeature =

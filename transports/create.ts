@@ -1,7 +1,7 @@
-import type { BrokerTls } from "../src/lib/broker_tls.ts";
+import type { BrokerTls } from "../src/net/broker_tls.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
-import type { TlsFiles } from "../src/lib/tls_files.ts";
+import type { TlsFiles } from "../src/net/tls_files.ts";
 import {
   type ClusterTransport,
   TRANSPORT_NAMES,

@@ -2,7 +2,7 @@
  * The simulated connection from one node of a MemoryHub to another. Decides whether and when packets arrive.
  */
 import { FlotillaError } from "../src/lib/errors.ts";
-import { Deque } from "../src/lib/deque.ts";
+import { Deque } from "../src/lib/collections/deque.ts";
 import type { Bytes } from "../src/lib/bytes.ts";
 import type { Random } from "../src/lib/random.ts";
 

@@ -13,4 +13,4 @@ export { rabbitMqTransport, type RabbitMqTransportOptions } from "./brokers/rabb
 export { redisTransport, type RedisTransportOptions } from "./brokers/redis.ts";
 export { type BrokerOptions, type Brokers, BrokerTransport } from "./brokers/transport.ts";
 export type { Broker, BrokerConnection, BrokerEvents } from "./brokers/contract.ts";
-export type { BrokerTls } from "../src/lib/broker_tls.ts";
+export type { BrokerTls } from "../src/net/broker_tls.ts";

@@ -10,13 +10,13 @@
  */
 import { type Bytes, equalBytes, hex, utf8 } from "../src/lib/bytes.ts";
 import type { Timer } from "../src/lib/clock.ts";
-import { CLOSE } from "../src/lib/close_codes.ts";
-import { dial, type Dialer } from "../src/lib/dial.ts";
-import { addressesOf } from "../src/lib/dns.ts";
+import { CLOSE } from "../src/net/close_codes.ts";
+import { dial, type Dialer } from "../src/net/dial.ts";
+import { addressesOf } from "../src/net/dns.ts";
 import { FlotillaError, shown } from "../src/lib/errors.ts";
 import type { Secret } from "../src/lib/secret.ts";
-import type { Socket, SocketEvents } from "../src/lib/socket.ts";
-import type { TlsFiles } from "../src/lib/tls_files.ts";
+import type { Socket, SocketEvents } from "../src/net/socket.ts";
+import type { TlsFiles } from "../src/net/tls_files.ts";
 import {
   type ClusterTransport,
   type ListedNode,

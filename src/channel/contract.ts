@@ -4,9 +4,9 @@ import type { Bytes } from "../lib/bytes.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { CHANNEL_BYTES_MAX, TIMER_MS_MAX } from "../lib/limits.ts";
-import { memoryBytes } from "../lib/memory.ts";
+import { memoryBytes } from "../runtime/memory.ts";
 import { whole } from "../lib/option_rules.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 import type { PublishOptions } from "../router/contract.ts";
 
 export type { Member, MessageInfo };

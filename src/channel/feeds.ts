@@ -4,7 +4,7 @@ import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Unsubscribe } from "../lib/events.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import { entered } from "../load/ledger.ts";
 import type { Job, Scheduler } from "../load/scheduler.ts";
 import type { ChannelPresence } from "./audiences.ts";

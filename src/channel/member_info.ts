@@ -1,7 +1,7 @@
 /** Encodes the `info` of a member. It comes from the application, so it is checked once, and is opaque text afterwards. */
 import { FlotillaError, reasonOf } from "../lib/errors.ts";
 import { checkObject } from "../lib/option_rules.ts";
-import { isLonger, utf8Length } from "../lib/utf8_length.ts";
+import { isLonger, utf8Length } from "../lib/codec/utf8_length.ts";
 import type { MemberOptions } from "./contract.ts";
 
 /** The maximum size of a member's JSON-encoded `info`, in bytes. */

@@ -1,7 +1,7 @@
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { Slots } from "../lib/slots.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { Slots } from "./slots.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 import type { Links } from "../link/contract.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { Joined } from "../router/contract.ts";

@@ -2,7 +2,7 @@ import { decodePublication } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import type { Audiences } from "./audiences.ts";
 import type { MessageInfo } from "./contract.ts";
 

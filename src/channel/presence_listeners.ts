@@ -1,6 +1,6 @@
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import type { Logger } from "../lib/logger.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import type { ChannelPresence } from "./audiences.ts";
 import type { Member } from "./contract.ts";
 import { type StoredMember, withParsedInfo } from "./stored_member.ts";

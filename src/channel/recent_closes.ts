@@ -1,5 +1,5 @@
-import { CLOSE } from "../lib/close_codes.ts";
-import { Deque } from "../lib/deque.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import { Deque } from "../lib/collections/deque.ts";
 
 /** The maximum number of closes that a node remembers. */
 const CLOSES_MAX = 10_000;

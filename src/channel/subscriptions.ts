@@ -1,7 +1,7 @@
 import type { Outbox } from "../connection/outbox.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type Deadline, Deadlines } from "../load/deadlines.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import type { Claims } from "../replica/claims.ts";
 
 /**

@@ -1,7 +1,7 @@
 import { encodeMessage, replyOf, TOPIC } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { sleep, type Timer } from "../lib/clock.ts";
-import { CLOSE, EXPIRED } from "../lib/close_codes.ts";
+import { CLOSE, EXPIRED } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";

@@ -3,7 +3,7 @@ import type { StreamHead } from "../client_protocol.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { Rate } from "../lib/rate.ts";
-import { Checksum } from "../lib/checksum.ts";
+import { Checksum } from "../lib/codec/checksum.ts";
 import type { ClientSettings, IncomingProgress, IncomingStream } from "./contract.ts";
 
 /**

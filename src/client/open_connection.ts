@@ -1,10 +1,10 @@
 import { decodeToClient, SUBPROTOCOL } from "../client_protocol.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
-import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
+import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, reasonOf } from "../lib/errors.ts";
-import type { Socket, SocketEvents } from "../lib/socket.ts";
-import { type SocketEvent, wrapWebSocket } from "../lib/standard_socket.ts";
+import type { Socket, SocketEvents } from "../net/socket.ts";
+import { type SocketEvent, wrapWebSocket } from "../net/standard_socket.ts";
 import type { ClientClose, ClientSettings, WebSocketConstructor } from "./contract.ts";
 import { ServerConnection } from "./server_connection.ts";
 

@@ -15,9 +15,9 @@ import {
   type ToClient,
 } from "../client_protocol.ts";
 import { type Bytes, utf8 } from "../lib/bytes.ts";
-import { ABNORMAL, CLOSE } from "../lib/close_codes.ts";
+import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
 import { type ErrorCode, FlotillaError, knownErrorCode, reasonOf } from "../lib/errors.ts";
-import type { Socket } from "../lib/socket.ts";
+import type { Socket } from "../net/socket.ts";
 import type { ClientClose, ClientSettings, IncomingStream } from "./contract.ts";
 import { hasStreams } from "./globals.ts";
 import { Incoming, type StreamFeedback } from "./incoming.ts";

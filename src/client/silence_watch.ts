@@ -1,7 +1,7 @@
 import { encodePing } from "../client_protocol.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { CLIENT_PING_SHARE } from "../lib/heartbeat.ts";
-import type { Socket } from "../lib/socket.ts";
+import { CLIENT_PING_SHARE } from "../net/heartbeat.ts";
+import type { Socket } from "../net/socket.ts";
 
 /**
  * How many times the client checks for a pong before it drops the connection. One check is not enough: when a
@@ -15,7 +15,7 @@ const TRANSIT_MS_MAX = 60_000;
 
 /**
  * Detects a dead connection: the socket is still open, but the node no longer responds. See
- * `lib/heartbeat.ts`.
+ * `net/heartbeat.ts`.
  */
 export class SilenceWatch {
   readonly #clock: Clock;

@@ -4,7 +4,7 @@ import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import { every, type Timer } from "../lib/clock.ts";
-import { CLOSE, NOWHERE } from "../lib/close_codes.ts";
+import { CLOSE, NOWHERE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.ts";
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";

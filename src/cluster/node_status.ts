@@ -1,6 +1,6 @@
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { NODE_ID_BYTES_MAX, PUBLIC_URL_BYTES_MAX } from "../lib/limits.ts";
-import { asList, asText, asTuple, asWhole } from "../lib/shape.ts";
+import { asList, asText, asTuple, asWhole } from "../lib/codec/shape.ts";
 import {
   CONTROL,
   type DownReason,

@@ -3,7 +3,7 @@ import { CLIENT_MEMORY_DEFAULTS } from "../connection/client_memory.ts";
 import { OUTBOX_DEFAULTS, type OutboxOptions } from "../connection/outbox.ts";
 import { currentClusterOptions, type DeprecatedClusterOptions } from "../deprecated/options.ts";
 import { DIRECTORY_DEFAULTS, type DirectoryOptions } from "../directory/options.ts";
-import { BROKER_TLS_RULE, type BrokerTls, checkBrokerTls } from "../lib/broker_tls.ts";
+import { BROKER_TLS_RULE, type BrokerTls, checkBrokerTls } from "../net/broker_tls.ts";
 import { type Clock, systemClock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { briefLogger } from "../lib/brief_logger.ts";
@@ -22,11 +22,11 @@ import {
   whole,
 } from "../lib/option_rules.ts";
 import { type Random, systemRandom } from "../lib/random.ts";
-import { parseRedisUrl } from "../lib/redis_url.ts";
-import { isServerRuntime } from "../lib/runtime.ts";
+import { parseRedisUrl } from "../net/redis/redis_url.ts";
+import { isServerRuntime } from "../runtime/runtime.ts";
 import { type Secret, SECRET_RULE } from "../lib/secret.ts";
-import { TLS_FILES_RULE, type TlsFiles } from "../lib/tls_files.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { TLS_FILES_RULE, type TlsFiles } from "../net/tls_files.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { LINK_DEFAULTS, type LinkOptions } from "../link/options.ts";
 import {
   LISTED_NODES_MAX,

@@ -3,7 +3,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionDetails, ConnectionProvider, ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
-import { CLOSE } from "../lib/close_codes.ts";
+import { CLOSE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
 import type { ClusterEvents } from "./contract.ts";

@@ -1,7 +1,7 @@
 /** Redirect URLs for the clients of a leaving node, and the close reasons that contain them. */
-import { NOWHERE } from "../lib/close_codes.ts";
+import { NOWHERE } from "../net/close_codes.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 
 /**
  * The close reason used when the redirect URL cannot be included. The client should then reconnect

@@ -3,7 +3,7 @@ import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
-import { CLOSE } from "../lib/close_codes.ts";
+import { CLOSE } from "../net/close_codes.ts";
 import { Deadlines } from "../load/deadlines.ts";
 import type { NodeStatuses } from "./node_status.ts";
 import type { Overview } from "./overview.ts";

@@ -1,6 +1,6 @@
 import { type Bytes, sharedUtf8 } from "../lib/bytes.ts";
-import type { StandardWebSocket } from "../lib/standard_socket.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import type { StandardWebSocket } from "../net/standard_socket.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 
 const OPEN = 1;
 const UNCOMPRESSED = { compress: false };

@@ -1,7 +1,7 @@
 import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { CLOSE } from "../lib/close_codes.ts";
-import { Deque } from "../lib/deque.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { type ClientMemory, type Consumer, SLOW_MS } from "./client_memory.ts";
 import { Fill, type Pace } from "./fill.ts";

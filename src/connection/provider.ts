@@ -2,8 +2,8 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { consoleLogger, type Logger } from "../lib/logger.ts";
-import type { Socket } from "../lib/socket.ts";
-import { type StandardWebSocket, wrapWebSocket } from "../lib/standard_socket.ts";
+import type { Socket } from "../net/socket.ts";
+import { type StandardWebSocket, wrapWebSocket } from "../net/standard_socket.ts";
 import { ForeignSocket, type Listening } from "./foreign_socket.ts";
 import type { ConnectionProvider, ConnectionSink } from "./sink.ts";
 

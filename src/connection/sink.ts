@@ -1,5 +1,5 @@
 import type { Bytes } from "../lib/bytes.ts";
-import type { Socket } from "../lib/socket.ts";
+import type { Socket } from "../net/socket.ts";
 
 /** The socket of one connection, as this node's outbox uses it. Two connections cannot share a sink. */
 export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "replyWaits" | "send" | "close"> {

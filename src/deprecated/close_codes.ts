@@ -1,4 +1,4 @@
-import { CLOSE as CURRENT } from "../lib/close_codes.ts";
+import { CLOSE as CURRENT } from "../net/close_codes.ts";
 
 /** The WebSocket close codes that the library sends. */
 export const CLOSE: typeof CURRENT & {

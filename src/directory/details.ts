@@ -4,7 +4,7 @@
  */
 import type { Bytes } from "../lib/bytes.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { CONNECTION_ID_RULE, isConnectionId } from "../lib/ids.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";

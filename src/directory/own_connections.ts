@@ -1,7 +1,7 @@
 import type { LocalConnection } from "../connection/local_connection.ts";
 import type { Outbox } from "../connection/outbox.ts";
 import type { ConnectionDetails } from "../connection/sink.ts";
-import { NONE } from "../lib/id_index.ts";
+import { NONE } from "../lib/collections/id_index.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import type { Claims } from "../replica/claims.ts";
 import { checkDetails } from "./details.ts";

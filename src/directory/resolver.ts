@@ -1,7 +1,7 @@
 import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { NONE } from "../lib/id_index.ts";
+import { NONE } from "../lib/collections/id_index.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 import { DIRECTORY_PORT } from "../link/ports.ts";

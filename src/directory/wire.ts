@@ -16,7 +16,7 @@ import type { ConnectionDetails } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
 import { TAGS_CHARS_MAX } from "../lib/tags.ts";
-import { ByteReader, ByteWriter } from "../lib/varint.ts";
+import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import { type Claim, readHandle, readStamp } from "../replica/wire.ts";
 import { decodeDetails, DETAILS_BYTES_MAX, encodeDetails } from "./details.ts";
 

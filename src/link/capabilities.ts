@@ -7,8 +7,8 @@
  * received any frame from that peer on this lane. Releases from before the greeting send none, and ignore it.
  */
 import type { Bytes } from "../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
-import { asList, asText, asTuple } from "../lib/shape.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
+import { asList, asText, asTuple } from "../lib/codec/shape.ts";
 
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be

@@ -5,7 +5,7 @@ import type { RefusalReason } from "./contract.ts";
 import { openHandshake, type Signed } from "./handshake_wire.ts";
 import type { LocalNode } from "./local_node.ts";
 import { PACKET, PROTOCOL_VERSION } from "./packet.ts";
-import { RateLimit, type RateLimitOptions, RateLimits } from "./rate_limit.ts";
+import { RateLimit, type RateLimitOptions, RateLimits } from "../load/rate_limit.ts";
 
 /** The reasons for a refusal. A packet contains the index of the reason, so add new reasons at the end. */
 const REFUSALS: readonly RefusalReason[] = ["wrong-secret", "wrong-cluster", "wrong-version", "id-in-use"];

@@ -6,9 +6,9 @@
  * messages of the handshake.
  */
 import { type Bytes, concatBytes, equalBytes, hex } from "../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { NODE_ID_BYTES_MAX } from "../lib/limits.ts";
-import { asBytes, asText, asTuple, asWhole } from "../lib/shape.ts";
+import { asBytes, asText, asTuple, asWhole } from "../lib/codec/shape.ts";
 import {
   CLUSTER_TAG_BYTES,
   type ClusterKeys,

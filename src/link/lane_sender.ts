@@ -1,5 +1,5 @@
 import { type Bytes, concatBytes } from "../lib/bytes.ts";
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import type { Lane } from "./contract.ts";
 import { type Fragment, FRAGMENT_BYTES_MAX, weightOf } from "./packet.ts";
 

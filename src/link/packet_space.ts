@@ -1,5 +1,5 @@
 import { type Bytes, getUint32, getUint48 } from "../lib/bytes.ts";
-import { InOrder } from "../lib/in_order.ts";
+import { InOrder } from "./in_order.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import type { Path } from "../transport.ts";
 import type { DropReason } from "./contract.ts";

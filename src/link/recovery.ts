@@ -1,4 +1,4 @@
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import type { CongestionWindow } from "./congestion.ts";
 import { QueueLimit } from "./queue_limit.ts";
 import type { OutboundFragment } from "./lane_sender.ts";

@@ -2,7 +2,7 @@ import type { Clock } from "../lib/clock.ts";
 import { Deadlines } from "../load/deadlines.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { onAbort } from "../lib/on_abort.ts";
-import { takeRange } from "../lib/take_range.ts";
+import { takeRange } from "../lib/collections/take_range.ts";
 import type { Session } from "./contract.ts";
 
 /** The session on which a request is sent, or a placeholder if this node sends the request to itself. */

@@ -1,6 +1,6 @@
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import { Scheduler } from "./scheduler.ts";
 
 /** The approximate memory that a waiting call takes in addition to its payload. */

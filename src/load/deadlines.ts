@@ -1,5 +1,5 @@
 import type { Clock, Timer } from "../lib/clock.ts";
-import { Heap } from "../lib/heap.ts";
+import { Heap } from "../lib/collections/heap.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
 import { type Job, Scheduler } from "./scheduler.ts";
 

@@ -3,7 +3,7 @@
  * node and its listener add up to three quarters of the memory that the process may use.
  */
 import { ByteBudget } from "../lib/byte_budget.ts";
-import { memoryBytes } from "../lib/memory.ts";
+import { memoryBytes } from "../runtime/memory.ts";
 
 const MIB = 1_048_576;
 

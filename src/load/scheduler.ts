@@ -6,10 +6,10 @@
  * Work is measured in time and in _steps_. A step is about a microsecond. Steps cover what a clock cannot see yet,
  * such as a write at the end of the turn or the code after an `await`, and they work with clocks that stand still.
  */
-import { captureContext } from "../lib/async_context.ts";
+import { captureContext } from "../runtime/async_context.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deque } from "../lib/deque.ts";
-import { NameMap } from "../lib/name_map.ts";
+import { Deque } from "../lib/collections/deque.ts";
+import { NameMap } from "../lib/collections/name_map.ts";
 import { NEEDS_IDLE_TIME, Rests } from "./rests.ts";
 import { STEPS_PER_MS, TimeShare } from "./time_share.ts";
 

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import { reasonOf } from "../lib/errors.ts";
 import type { Unsubscribe } from "../lib/events.ts";
-import { NONE } from "../lib/id_index.ts";
+import { NONE } from "../lib/collections/id_index.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
 import { ChangeLog } from "./log.ts";

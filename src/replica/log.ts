@@ -1,5 +1,5 @@
 import type { Bytes } from "../lib/bytes.ts";
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import { FRAME_BYTES_MAX, LOG_BYTES_MAX, LOG_FRAMES_MAX } from "./options.ts";
 import { EntriesWriter } from "./wire.ts";
 

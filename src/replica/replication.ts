@@ -1,7 +1,7 @@
 /** See README.md. This folder may import `src/lib` and the contract of the links. */
 import type { Bytes } from "../lib/bytes.ts";
 import { type Clock, every, type Timer } from "../lib/clock.ts";
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Session } from "../link/contract.ts";
 import type { Claims } from "./claims.ts";

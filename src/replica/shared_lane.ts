@@ -1,5 +1,5 @@
 import type { Bytes } from "../lib/bytes.ts";
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import { CONTROL, type Session } from "../link/contract.ts";
 
 /** A session's control lane, as the senders of all tables share it. */

@@ -14,7 +14,7 @@
  * repeat. Dropping a generation takes constant time. Its claims are ignored from then on, and `sweep()` frees
  * their memory later.
  */
-import { IdIndex, NONE } from "../lib/id_index.ts";
+import { IdIndex, NONE } from "../lib/collections/id_index.ts";
 import { countClaim, emptyDigest, equalDigests } from "./digest.ts";
 import type { Digest } from "./digest.ts";
 import type { Claim } from "./wire.ts";

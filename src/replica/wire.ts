@@ -21,7 +21,7 @@
  * last.
  */
 import type { Bytes } from "../lib/bytes.ts";
-import { ByteReader, ByteWriter } from "../lib/varint.ts";
+import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import type { Digest } from "./digest.ts";
 import { STAMP_MAX } from "./stamp.ts";
 

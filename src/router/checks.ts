@@ -5,7 +5,7 @@ import type { Clock } from "../lib/clock.ts";
 import { FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
 import { checkObject } from "../lib/option_rules.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 import {
   type DeliverOptions,
   MESSAGE_ID_BYTES_MAX,

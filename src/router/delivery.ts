@@ -4,7 +4,7 @@ import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
 import type { Deadline } from "../load/deadlines.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Outcome } from "../lib/outcome.ts";
-import { mayBeLonger, utf8Length } from "../lib/utf8_length.ts";
+import { mayBeLonger, utf8Length } from "../lib/codec/utf8_length.ts";
 import type { Wants } from "./contract.ts";
 
 /** A message as seen by the node that delivers it to the client. */

@@ -6,7 +6,7 @@ import type { ConnectionSink } from "../connection/sink.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import { Callbacks, type CallOutcome } from "../load/callbacks.ts";
 import { openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";

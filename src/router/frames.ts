@@ -21,7 +21,7 @@
  */
 import { decodeFromClient, encodeReply, type ReplyData } from "../client_protocol.ts";
 import { type Bytes, fromUtf8, utf8 } from "../lib/bytes.ts";
-import { sendableCode } from "../lib/close_frame.ts";
+import { sendableCode } from "../net/close_frame.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../lib/limits.ts";
 import { OUTCOMES } from "../lib/outcome.ts";

@@ -19,8 +19,8 @@ import { describeThrown, type ErrorCode, FlotillaError, knownErrorCode, shown } 
 import type { Unsubscribe } from "../lib/events.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import type { Logger } from "../lib/logger.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
-import { ByteReader, ByteWriter } from "../lib/varint.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
+import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import {
   CONTROL,
   type Lane,

@@ -4,7 +4,7 @@ import { type Bytes, compactBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import { OUTCOMES } from "../lib/outcome.ts";
-import { takeRange } from "../lib/take_range.ts";
+import { takeRange } from "../lib/collections/take_range.ts";
 import { MESSAGES, type SendResult, type Session } from "../link/contract.ts";
 import { ROUTER_PORT } from "../link/ports.ts";
 import { Answers } from "./answers.ts";

@@ -17,7 +17,7 @@ import { type Bytes, compactBytes, concatBytes, getUint48, unhex } from "../lib/
 import { FlotillaError } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";
 import { CONNECTION_ID_BYTES_MAX } from "../lib/limits.ts";
-import { ByteReader, ByteWriter } from "../lib/varint.ts";
+import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import {
   CONTROL,
   type DownReason,

@@ -1,20 +1,14 @@
 import { SUBPROTOCOL } from "../client_protocol.ts";
+import { type Admission, identify, NO_MEMORY, originAllowed, remedyForOrigin } from "../gateway/admission.ts";
+import { JOIN_STEPS } from "../gateway/client_channels.ts";
+import { opener, socketOptions } from "../gateway/opener.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import { shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
-import { type Admission, identify, NO_MEMORY, originAllowed, remedyForOrigin } from "./admission.ts";
-import { JOIN_STEPS } from "./client_channels.ts";
-import { opener, socketOptions } from "./clients.ts";
-import { errorResponse } from "./errors.ts";
-import type { RouteOptions, ServedCluster } from "./serving.ts";
-import { RETRY_AFTER } from "./sockets/connection_limiter.ts";
-import {
-  firstOffer,
-  type HttpContext,
-  NO_EVENTS,
-  requestContext,
-  upgrade,
-  wantsWebSocket,
-} from "./upgrade.ts";
+import { NO_EVENTS } from "../net/socket.ts";
+import { RETRY_AFTER } from "../sockets/connection_limiter.ts";
+import { errorResponse } from "../sockets/errors.ts";
+import { firstOffer, type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 
 /**
  * Returns the handler of the WebSocket endpoint for clients.

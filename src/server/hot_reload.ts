@@ -2,7 +2,7 @@
  * `bun --hot` runs all modules again in the same process, this one included. Nothing stops the nodes of the
  * earlier run, so they would keep their clients, their nodeId and their `dataDir`.
  */
-import type { ServedCluster } from "./serving.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
 
 /** One run of the application's modules. */
 interface Run {

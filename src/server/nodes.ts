@@ -1,19 +1,13 @@
-import { CLOSE } from "../lib/close_codes.ts";
-import { isLoopback } from "../lib/loopback.ts";
-import { RateLimit } from "../link/rate_limit.ts";
+import type { ServedCluster } from "../gateway/serving.ts";
+import { RateLimit } from "../load/rate_limit.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import { isLoopback } from "../net/loopback.ts";
+import { NO_EVENTS } from "../net/socket.ts";
+import { hostAndPort } from "../sockets/address.ts";
+import type { ListenOptions } from "../sockets/contract.ts";
+import { errorResponse } from "../sockets/errors.ts";
 import { PACKET_BYTES_MAX, type SocketAcceptor } from "../transport.ts";
-import { hostAndPort } from "./address.ts";
-import type { ListenOptions } from "./contract.ts";
-import { errorResponse } from "./errors.ts";
-import type { ServedCluster } from "./serving.ts";
-import {
-  firstOffer,
-  type HttpContext,
-  NO_EVENTS,
-  requestContext,
-  upgrade,
-  wantsWebSocket,
-} from "./upgrade.ts";
+import { firstOffer, type HttpContext, requestContext, upgrade, wantsWebSocket } from "./upgrade.ts";
 
 /**
  * Limits how often the server explains why it refuses a node: a small burst, then once per minute. The server

@@ -1,16 +1,16 @@
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { Hono, type HonoApp } from "../lib/hono.ts";
+import { Hono, type HonoApp } from "../runtime/packages/hono.ts";
 import { callable, checkOptions, listOf, oneOf, type OptionRules, text, whole } from "../lib/option_rules.ts";
-import { isOrigin } from "./admission.ts";
+import { isOrigin } from "../gateway/admission.ts";
 import { apiRoutes } from "./api/routes.ts";
 import { clientRoute } from "./client_route.ts";
-import type { ClientOptions, ServerBindings } from "./contract.ts";
+import type { ClientOptions, ServerBindings } from "../sockets/contract.ts";
 import { refuseOtherMachines } from "./dev.ts";
-import { errorResponse, thrownResponse } from "./errors.ts";
+import { errorResponse, thrownResponse } from "../sockets/errors.ts";
 import { hosting, hostingProblem } from "./hosting.ts";
-import { CLIENT_RULES } from "./listen.ts";
+import { CLIENT_RULES } from "../sockets/listen.ts";
 import { nodeRoute } from "./nodes.ts";
-import type { RouteOptions, ServedCluster } from "./serving.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 import type { HttpContext } from "./upgrade.ts";
 
 /**

@@ -1,12 +1,12 @@
 import { currentServerOptions, type DeprecatedServerOptions } from "../deprecated/options.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
-import { isLoopback } from "../lib/loopback.ts";
-import type { Listener } from "./contract.ts";
+import { isLoopback } from "../net/loopback.ts";
+import type { Listener } from "../sockets/contract.ts";
 import { checkOptions } from "../lib/option_rules.ts";
-import { HOSTNAME_DEFAULT, listen, SERVER_RULES, type ServerOptions } from "./listen.ts";
+import { HOSTNAME_DEFAULT, listen, SERVER_RULES, type ServerOptions } from "../sockets/listen.ts";
 import { refuseStrangers } from "./nodes.ts";
 import { flotillaRoutes, nodeRoutes, publicRoutes, ROUTE_RULES } from "./routes.ts";
-import type { RouteOptions, ServedCluster } from "./serving.ts";
+import type { RouteOptions, ServedCluster } from "../gateway/serving.ts";
 
 /** The options of `serve()`: where to listen, and the options of `flotillaRoutes()`. */
 export interface ServeOptions extends RouteOptions, ServerOptions, DeprecatedServerOptions {

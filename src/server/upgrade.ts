@@ -1,14 +1,10 @@
 import { FlotillaError } from "../lib/errors.ts";
-import type { HonoContext } from "../lib/hono.ts";
-import type { SocketEvents } from "../lib/socket.ts";
-import type { OpenSocket, RequestContext, ServerBindings, UpgradeOptions } from "./contract.ts";
-import { errorResponse } from "./errors.ts";
+import type { HonoContext } from "../runtime/packages/hono.ts";
+import type { OpenSocket, RequestContext, ServerBindings, UpgradeOptions } from "../sockets/contract.ts";
+import { errorResponse } from "../sockets/errors.ts";
 
 /** The context that Hono passes to a route handler: the request, and methods to build the response. */
 export type HttpContext = HonoContext<ServerBindings>;
-
-/** Handlers that do nothing, for sockets that are closed as soon as they open. */
-export const NO_EVENTS: SocketEvents = { message() {}, drain() {}, close() {} };
 
 /**
  * Upgrades the request of a Hono route to a WebSocket. The route must return the response that this function

@@ -1,6 +1,6 @@
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import { type Bytes, hex } from "../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { hasCode, reasonOf } from "../lib/errors.ts";
 import {
   type AdapterCluster,

@@ -2,8 +2,12 @@ import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
 import { TIMER_MS_MAX } from "../lib/limits.ts";
-import { warnOfMissingPart } from "../lib/private_parts.ts";
-import { Adapter, type BroadcastFlags, type BroadcastOptions } from "../lib/socket_io_adapter.ts";
+import { warnOfMissingPart } from "../runtime/packages/private_parts.ts";
+import {
+  Adapter,
+  type BroadcastFlags,
+  type BroadcastOptions,
+} from "../runtime/packages/socket_io_adapter.ts";
 import type { Acknowledgements } from "./acknowledgements.ts";
 import {
   type AdapterCluster,

@@ -1,7 +1,7 @@
 import type { Cluster } from "../cluster/contract.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { isPromise } from "../lib/is_promise.ts";

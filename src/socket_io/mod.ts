@@ -10,7 +10,7 @@
  */
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { having } from "../lib/option_rules.ts";
-import type { SocketIoAdapter } from "../lib/socket_io_adapter.ts";
+import type { SocketIoAdapter } from "../runtime/packages/socket_io_adapter.ts";
 import { Acknowledgements } from "./acknowledgements.ts";
 import { ClusterAdapter, type Message, type SocketIoNamespace } from "./adapter.ts";
 import { type AdapterCluster, LocalServers } from "./local_servers.ts";

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { types } from "node:util";
 import type { Bytes } from "../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { FlotillaError } from "../lib/errors.ts";
 
 /** The maximum nesting depth of a value from a client: see `checkDepth()`. */

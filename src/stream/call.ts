@@ -5,7 +5,7 @@ import type { Clock, Timer } from "../lib/clock.ts";
 import { type ErrorCode, FlotillaError, reasonOf, shown } from "../lib/errors.ts";
 import { isConnectionId } from "../lib/ids.ts";
 import { arrived, type Outcome } from "../lib/outcome.ts";
-import { Checksum } from "../lib/checksum.ts";
+import { Checksum } from "../lib/codec/checksum.ts";
 import { onAbort } from "../lib/on_abort.ts";
 import type { Scheduler } from "../load/scheduler.ts";
 import {

@@ -24,10 +24,10 @@
  */
 import { DATA_HEADER_BYTES } from "../client_protocol.ts";
 import { type Bytes, setUint32 } from "../lib/bytes.ts";
-import { cutText } from "../lib/cut_text.ts";
+import { cutText } from "../lib/codec/cut_text.ts";
 import { type ErrorCode, FlotillaError } from "../lib/errors.ts";
 import { type Outcome, OUTCOMES } from "../lib/outcome.ts";
-import { ByteReader, ByteWriter } from "../lib/varint.ts";
+import { ByteReader, ByteWriter } from "../lib/codec/varint.ts";
 import { METADATA_BYTES_MAX, REASON_BYTES_MAX, STREAM_TARGETS_MAX, type StreamDelivery } from "./contract.ts";
 
 const OPEN = 1;

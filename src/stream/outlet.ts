@@ -1,7 +1,7 @@
 import type { Outbox, SendOutcome } from "../connection/outbox.ts";
 import { ByteBudget } from "../lib/byte_budget.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { Deque } from "../lib/deque.ts";
+import { Deque } from "../lib/collections/deque.ts";
 import type { Unsubscribe } from "../lib/events.ts";
 import { weightOf } from "./contract.ts";
 

@@ -3,7 +3,7 @@ import { type Bytes, fromUtf8 } from "../lib/bytes.ts";
 import type { Timer } from "../lib/clock.ts";
 import { FlotillaError } from "../lib/errors.ts";
 import type { Outcome } from "../lib/outcome.ts";
-import { Checksum } from "../lib/checksum.ts";
+import { Checksum } from "../lib/codec/checksum.ts";
 import { Assembly } from "./assembly.ts";
 import { type StreamDelivery, weightOf, WINDOW_BYTES_FIRST } from "./contract.ts";
 import type { Abortion, Credit, Ending, Opening, Settlement } from "./frames.ts";

@@ -1,6 +1,6 @@
 /** Converts each kind of `StreamSource` into a `ReadableStream`. */
 import { type FlotillaError, shown } from "../lib/errors.ts";
-import { utf8Length } from "../lib/utf8_length.ts";
+import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { invalid } from "./checks.ts";
 import type { StreamOptions } from "./contract.ts";
 import type { StreamData } from "./cutter.ts";

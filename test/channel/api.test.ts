@@ -1,7 +1,7 @@
 /** Channels and users over the HTTP API. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { flotillaRoutes, listen, silentLogger } from "../../mod.ts";
-import { Hono } from "../../src/lib/hono.ts";
+import { Hono } from "../../src/runtime/packages/hono.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";

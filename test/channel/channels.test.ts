@@ -9,7 +9,7 @@ import { QUESTIONS_MAX } from "../../src/directory/options.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { type Clock, sleep } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import { utf8Length } from "../../src/lib/utf8_length.ts";
+import { utf8Length } from "../../src/lib/codec/utf8_length.ts";
 import { TimeShare } from "../../src/load/time_share.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";

@@ -4,9 +4,9 @@ import { type Cluster, connect, type FlotillaClient, type Published, silentLogge
 import { encodePublish, encodeRequest, encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { SocketEvents } from "../../src/lib/socket.ts";
-import { copyIdentity } from "../../src/server/admission.ts";
-import { opener } from "../../src/server/clients.ts";
+import type { SocketEvents } from "../../src/net/socket.ts";
+import { copyIdentity } from "../../src/gateway/admission.ts";
+import { opener } from "../../src/gateway/opener.ts";
 import { MemoryHub } from "../../transports/memory.ts";
 import { openClient } from "../support/open_client.ts";
 import { type ServedNode, serveNode } from "../support/served_node.ts";

@@ -9,8 +9,8 @@ import {
   SUBPROTOCOL,
   TOPIC,
 } from "../../src/client_protocol.ts";
-import type { SocketEvents } from "../../src/lib/socket.ts";
-import type { OpenSocket } from "../../src/server/contract.ts";
+import type { SocketEvents } from "../../src/net/socket.ts";
+import type { OpenSocket } from "../../src/sockets/contract.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { openClient } from "../support/open_client.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";

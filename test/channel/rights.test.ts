@@ -8,12 +8,12 @@ import {
   type RequestFrame,
   TOPIC,
 } from "../../src/client_protocol.ts";
+import { admissionOf, copyIdentity } from "../../src/gateway/admission.ts";
+import { ClientChannels } from "../../src/gateway/client_channels.ts";
+import { Expiry } from "../../src/gateway/expiry.ts";
 import { concatBytes, utf8 } from "../../src/lib/bytes.ts";
-import { admissionOf, copyIdentity } from "../../src/server/admission.ts";
-import { ClientChannels } from "../../src/server/client_channels.ts";
 import { sleep } from "../../src/lib/clock.ts";
-import { Expiry } from "../../src/server/expiry.ts";
-import { NO_EVENTS } from "../../src/server/upgrade.ts";
+import { NO_EVENTS } from "../../src/net/socket.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";

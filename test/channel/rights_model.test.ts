@@ -20,8 +20,8 @@ import {
 import type { Bytes } from "../../src/lib/bytes.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { type Random, randomBelow, seededRandom } from "../../src/lib/random.ts";
-import { type Admission, identify } from "../../src/server/admission.ts";
-import { opener } from "../../src/server/clients.ts";
+import { type Admission, identify } from "../../src/gateway/admission.ts";
+import { opener } from "../../src/gateway/opener.ts";
 import { FakeSocket } from "../client/fake_node.ts";
 import { firstSeed, report } from "../support/measure.ts";
 import { scale } from "../support/scale.ts";

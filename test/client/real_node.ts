@@ -12,9 +12,9 @@ import {
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
-import type { Listener } from "../../src/server/contract.ts";
-import { listen } from "../../src/server/listen.ts";
+import type { Socket, SocketEvents } from "../../src/net/socket.ts";
+import type { Listener } from "../../src/sockets/contract.ts";
+import { listen } from "../../src/sockets/listen.ts";
 import { HEAD, sumOf } from "./fake_node.ts";
 
 const WINDOW_BYTES = 1_048_576;

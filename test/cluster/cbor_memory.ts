@@ -1,6 +1,6 @@
 /** Encodes one long text, and prints how much memory remains in buffers. See `memory.mixed.test.ts`. */
 import process from "node:process";
-import { encodeCbor } from "../../src/lib/cbor.ts";
+import { encodeCbor } from "../../src/lib/codec/cbor.ts";
 
 declare function gc(): void;
 

@@ -4,7 +4,7 @@
  */
 import process from "node:process";
 import { systemClock as clock } from "../../src/lib/clock.ts";
-import { dial } from "../../src/lib/dial.ts";
+import { dial } from "../../src/net/dial.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { RedisRecords } from "../../src/raft/witness/redis_records.ts";
 import type { Broker } from "../../transports/brokers/contract.ts";

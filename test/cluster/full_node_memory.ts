@@ -6,8 +6,8 @@ declare function gc(): void;
 const MEMORY_BYTES = 256_000_000;
 // The library computes its defaults when it is imported.
 process.constrainedMemory = () => MEMORY_BYTES;
-const { copyIdentity } = await import("../../src/server/admission.ts");
-const { ClientChannels } = await import("../../src/server/client_channels.ts");
+const { copyIdentity } = await import("../../src/gateway/admission.ts");
+const { ClientChannels } = await import("../../src/gateway/client_channels.ts");
 const { SimCluster } = await import("../support/sim_cluster.ts");
 
 const sim = new SimCluster(1);

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { listen } from "../../src/server/listen.ts";
+import { listen } from "../../src/sockets/listen.ts";
 import { CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { emptyFolder } from "../support/getting.ts";
 

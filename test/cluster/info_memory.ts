@@ -1,7 +1,7 @@
 /** Prints the memory of a member whose `info` is large when it is parsed. Run by `memory.mixed.test.ts`. */
 import process from "node:process";
-import { copyIdentity } from "../../src/server/admission.ts";
-import { ClientChannels } from "../../src/server/client_channels.ts";
+import { copyIdentity } from "../../src/gateway/admission.ts";
+import { ClientChannels } from "../../src/gateway/client_channels.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;

@@ -8,7 +8,7 @@ import { nextBatchSize } from "../../src/cluster/drain_pace.ts";
 import type { TargetCandidate } from "../../src/cluster/rank_targets.ts";
 import { closeReason, redirectReason, redirectUrl } from "../../src/cluster/redirect.ts";
 import { Spread } from "../../src/cluster/spread.ts";
-import { utf8Length } from "../../src/lib/utf8_length.ts";
+import { utf8Length } from "../../src/lib/codec/utf8_length.ts";
 
 function candidate(
   nodeId: string,

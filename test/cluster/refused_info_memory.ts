@@ -3,8 +3,8 @@
  * objects stay in memory. Needs `gc()`.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { copyIdentity } from "../../src/server/admission.ts";
-import { ClientRights } from "../../src/server/client_rights.ts";
+import { copyIdentity } from "../../src/gateway/admission.ts";
+import { ClientRights } from "../../src/gateway/client_rights.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;

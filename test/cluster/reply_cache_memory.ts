@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type RequestFrame, TOPIC } from "../../src/client_protocol.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { Replies } from "../../src/server/replies.ts";
+import { Replies } from "../../src/gateway/replies.ts";
 
 declare function gc(): void;
 

@@ -1,8 +1,8 @@
 /** Tests how a node handles bursts if its listeners, request handlers or `authorize` are slow. Runs in virtual time. */
 import { describe, expect, test } from "bun:test";
 import { encodePublish, TOPIC } from "../../src/client_protocol.ts";
-import { copyIdentity } from "../../src/server/admission.ts";
-import { ClientChannels } from "../../src/server/client_channels.ts";
+import { copyIdentity } from "../../src/gateway/admission.ts";
+import { ClientChannels } from "../../src/gateway/client_channels.ts";
 import { codeOf } from "../support/code_of.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 

@@ -8,7 +8,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocketServer } from "ws";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
-import type { Socket } from "../../src/lib/socket.ts";
+import type { Socket } from "../../src/net/socket.ts";
 import { acceptor } from "../../src/server/acceptor.ts";
 import { AdapterFixture } from "../server/adapter_fixture.ts";
 import { RawClient } from "../server/raw_client.ts";

@@ -1,8 +1,8 @@
 /** Prints the extra memory that a subscribe request takes while it waits for a silent peer. Needs `gc()`. */
 import process from "node:process";
 import { encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
-import { copyIdentity } from "../../src/server/admission.ts";
-import { ClientChannels } from "../../src/server/client_channels.ts";
+import { copyIdentity } from "../../src/gateway/admission.ts";
+import { ClientChannels } from "../../src/gateway/client_channels.ts";
 import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { Outbox, OUTBOX_DEFAULTS, type SendOutcome } from "../../src/connection/outbox.ts";
 import { ClientMemory } from "../../src/connection/client_memory.ts";
 import { Outboxes } from "../../src/connection/outboxes.ts";
-import { utf8Length } from "../../src/lib/utf8_length.ts";
+import { utf8Length } from "../../src/lib/codec/utf8_length.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { FakeSink } from "../support/fake_sink.ts";
 import { SimClock } from "../support/sim_clock.ts";

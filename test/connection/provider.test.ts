@@ -4,9 +4,9 @@ import { DefaultConnectionProvider } from "../../src/connection/provider.ts";
 import type { ConnectionSink } from "../../src/connection/sink.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import type { Socket } from "../../src/lib/socket.ts";
-import type { Listener, ServerEnv } from "../../src/server/contract.ts";
-import { listen } from "../../src/server/listen.ts";
+import type { Socket } from "../../src/net/socket.ts";
+import type { Listener, ServerEnv } from "../../src/sockets/contract.ts";
+import { listen } from "../../src/sockets/listen.ts";
 import { until } from "../support/until.ts";
 
 /** These tests use real sockets of the current runtime. The application's socket is a standard WebSocket. */

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import { encodeCbor } from "../../src/lib/cbor.ts";
+import { encodeCbor } from "../../src/lib/codec/cbor.ts";
 import { TAGS_CHARS_MAX } from "../../src/lib/tags.ts";
 import { checkDetails, decodeDetails, encodeDetails } from "../../src/directory/details.ts";
 import { STAMP_MAX } from "../../src/replica/stamp.ts";

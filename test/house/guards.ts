@@ -68,7 +68,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "clients take over the connections of others with ?id=",
-    file: "src/server/admission.ts",
+    file: "src/gateway/admission.ts",
     guard: "if (serving.dev || serving.trustsIds) return admitted(wished, true, copyIdentity({}));",
     instead: "if (wished !== null) return admitted(wished, true, copyIdentity({}));",
     testFile: "test/server/clients.test.ts",
@@ -86,7 +86,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "clients stay connected with expired credentials",
-    file: "src/server/expiry.ts",
+    file: "src/gateway/expiry.ts",
     guard: "if (this.#serving.clock.wallTime() >= this.#expiresAt) {",
     instead: "if (this.#serving.clock.wallTime() >= this.#expiresAt) { return;",
     testFile: "test/server/sdk_clients.test.ts",
@@ -95,7 +95,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "clients publish in channels without permission",
-    file: "src/server/client_channels.ts",
+    file: "src/gateway/client_channels.ts",
     guard: "await this.#checkPublishing(channel);",
     instead: "",
     testFile: "test/channel/clients.test.ts",
@@ -111,7 +111,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a client stays connected as a user whom the application has signed out",
-    file: "src/server/expiry.ts",
+    file: "src/gateway/expiry.ts",
     guard: "admission.identity.userId !== identity.userId",
     instead: "admission.identity.userId !== identity.original.userId",
     testFile: "test/channel/revocation.test.ts",
@@ -120,7 +120,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "an action is allowed if authorize throws",
-    file: "src/server/client_rights.ts",
+    file: "src/gateway/client_rights.ts",
     guard: "throw this.#failure(action, name, thrown);",
     instead: "return {};",
     testFile: "test/channel/clients.test.ts",
@@ -128,7 +128,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "clients may use all channels of a server without authorize",
-    file: "src/server/client_rights.ts",
+    file: "src/gateway/client_rights.ts",
     guard: "if (this.#serving.dev) return {};",
     instead: "return {};",
     testFile: "test/channel/rights.test.ts",
@@ -189,7 +189,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a node does not recognize a repeated request",
-    file: "src/server/replies.ts",
+    file: "src/gateway/replies.ts",
     guard: "if (known !== undefined) return frameForRetry(known, number, connectedAt);",
     instead: "",
     testFile: "test/server/sdk_clients.test.ts",
@@ -198,7 +198,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "a node handles a request again after it has forgotten the reply",
-    file: "src/server/replies.ts",
+    file: "src/gateway/replies.ts",
     guard: "if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {",
     instead: "if (false) {",
     testFile: "test/server/sdk_clients.test.ts",

@@ -28,6 +28,10 @@ const RAFT = [
   "raft",
 ];
 
+/** A room that may import `lib` may import these too, unless it is one of `PURE`. */
+const TOOLS = ["runtime", "net"];
+const PURE = ["runtime", "raft core", "raft state"];
+
 const BELOW_CLUSTER = [
   "lib",
   "load",
@@ -45,6 +49,12 @@ const BELOW_CLUSTER = [
 
 const ROOMS: readonly Room[] = [
   { room: "lib", may: [], because: "general tools that do not depend on the cluster" },
+  { room: "runtime", may: ["lib"], because: "knows the runtimes, and loads npm packages" },
+  {
+    room: "net",
+    may: ["lib"],
+    because: "sockets, TLS, DNS and Redis connections, without knowing the cluster",
+  },
   { room: "load", may: ["lib"], because: "shares the time and memory of a process between all other rooms" },
   { room: "transport", may: ["lib"], because: "the contract between links and transports" },
   { room: "client_protocol", may: ["lib"], because: "the contract between nodes and SDK clients" },
@@ -123,8 +133,21 @@ const ROOMS: readonly Room[] = [
     because: "combines the parts and works with every transport",
   },
   {
+    room: "sockets",
+    may: ["lib", "load", "transport", "connection", "client_protocol", "old options"],
+    because: "listens and carries WebSocket messages on each runtime, without knowing the cluster",
+  },
+  {
+    room: "gateway",
+    may: ["lib", "load", "sockets", "channel", "client_protocol"],
+    types: ["cluster contract", "connection", "transport"],
+    because: "serves one client, whatever has accepted its socket",
+  },
+  {
     room: "server",
     may: [
+      "sockets",
+      "gateway",
       "lib",
       "load",
       "connection",
@@ -145,7 +168,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "create",
-    may: [...BELOW_CLUSTER, "cluster", "server", "transports", "old options"],
+    may: [...BELOW_CLUSTER, "cluster", "gateway", "server", "transports", "old options"],
     types: ["cluster contract"],
     because: "the composition root",
   },
@@ -157,19 +180,29 @@ const ROOMS: readonly Room[] = [
   {
     room: "deprecated",
     may: ["lib", "old options", "raft contract", "cluster", "create", "parts", "transports", "testing"],
-    types: ["cluster contract", "server"],
+    types: ["cluster contract", "sockets", "gateway", "server"],
     because: "gives the names of earlier releases to today's parts",
   },
   {
     room: "mod",
-    may: [...BELOW_CLUSTER, "cluster", "server", "client", "create", "transports", "deprecated"],
+    may: [
+      ...BELOW_CLUSTER,
+      "cluster",
+      "sockets",
+      "gateway",
+      "server",
+      "client",
+      "create",
+      "transports",
+      "deprecated",
+    ],
     types: ["cluster contract"],
     because: "the main module of the package",
   },
   {
     room: "parts",
     may: [...BELOW_CLUSTER, "cluster", "create"],
-    types: ["server"],
+    types: ["gateway"],
     because: "exports the parts of a node, to wire them by hand",
   },
   {
@@ -184,13 +217,13 @@ const ROOMS: readonly Room[] = [
 /** Files that use the API of one runtime. Other files must load them with `import()`. */
 const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] = [
   {
-    files: /^src\/server\/sockets\/(bun|bun_accept|certificate|node|node_accept|ws_\w+|descriptors)\.ts$/,
+    files: /^src\/sockets\/(bun|bun_accept|certificate|node|node_accept|ws_\w+|descriptors)\.ts$/,
     because: "servers: Bun.serve and node:http, and how many connections the system allows",
   },
   { files: /^src\/raft\/(storage|witness)\/sqlite(_\w+)?\.ts$/, because: "storage that uses node:sqlite" },
-  { files: /^src\/lib\/dns_node\.ts$/, because: "DNS queries through node:dns" },
+  { files: /^src\/net\/dns_node\.ts$/, because: "DNS queries through node:dns" },
   {
-    files: /^src\/lib\/(broker_)?tls_node\.ts$/,
+    files: /^src\/net\/(broker_)?tls_node\.ts$/,
     because: "reads certificates with node:fs, and connects with node:net",
   },
   { files: /^transports\/brokers\/\w+_tcp\.ts$/, because: "connections to brokers over TCP" },
@@ -199,14 +232,14 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
 
 /** The only files that may import npm packages. Each tries the bare specifier first, and then `npm:`. */
 const DOORS: readonly { readonly file: string; readonly packages: readonly string[] }[] = [
-  { file: "src/lib/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
-  { file: "src/lib/cbor.ts", packages: ["cbor-x"] },
-  { file: "src/lib/hono.ts", packages: ["hono"] },
-  { file: "src/lib/client_websocket.ts", packages: ["ws"] },
-  { file: "src/lib/node_server.ts", packages: ["@hono/node-server", "ws"] },
-  { file: "src/lib/redis.ts", packages: ["redis"] },
-  { file: "src/lib/socket_io_adapter.ts", packages: ["socket.io-adapter"] },
-  { file: "src/lib/upstash.ts", packages: ["@upstash/redis"] },
+  { file: "src/runtime/packages/amqp.ts", packages: ["@cloudamqp/amqp-client"] },
+  { file: "src/lib/codec/cbor.ts", packages: ["cbor-x"] },
+  { file: "src/runtime/packages/hono.ts", packages: ["hono"] },
+  { file: "src/net/client_websocket.ts", packages: ["ws"] },
+  { file: "src/runtime/packages/node_server.ts", packages: ["@hono/node-server", "ws"] },
+  { file: "src/net/redis/redis.ts", packages: ["redis"] },
+  { file: "src/runtime/packages/socket_io_adapter.ts", packages: ["socket.io-adapter"] },
+  { file: "src/runtime/packages/upstash.ts", packages: ["@upstash/redis"] },
 ];
 
 /**
@@ -220,7 +253,7 @@ const SURROUNDINGS: readonly { readonly file: string; readonly because: string }
 ];
 
 /** The only file that may use `Buffer`. It has a fallback for browsers, which lack `Buffer`. */
-const USES_BUFFER = "src/lib/utf8_length.ts";
+const USES_BUFFER = "src/lib/codec/utf8_length.ts";
 
 const CORE = filesUnder(["mod.ts", "src", "transports"], [".ts"]);
 const ALL = filesUnder(["mod.ts", "src", "transports", "test", "examples", "bench"], [".ts", ".mjs"]);
@@ -263,7 +296,8 @@ describe("rooms (the layers of the library)", () => {
           const target = resolved(file, specifier);
           if (target === undefined) continue;
           const other = roomOf(target);
-          const allowed = other === room || row.may.includes(other) ||
+          const isTool = TOOLS.includes(other) && row.may.includes("lib") && !PURE.includes(room);
+          const allowed = other === room || isTool || row.may.includes(other) ||
             (kind === "type" && row.types?.includes(other) === true);
           if (!allowed) {
             wrong.push(

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../../src/lib/codec/cbor.ts";
 
 // cbor-x handles short and long strings with different code.
 describe.each([0, 20, 61, 62, 63, 64, 300])("with %d characters of padding in the string, CBOR", (length) => {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { Checksum, inJavaScript } from "../../src/lib/checksum.ts";
+import { Checksum, inJavaScript } from "../../src/lib/codec/checksum.ts";
 import { utf8 } from "../../src/lib/bytes.ts";
 import { seededRandom } from "../../src/lib/random.ts";
 

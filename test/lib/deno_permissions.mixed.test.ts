@@ -7,13 +7,13 @@ import { runChild } from "../support/child.ts";
 import { emptyFolder } from "../support/getting.ts";
 import { programOf, ROOT } from "../support/runtimes.ts";
 
-/** Runs `code`, which may import from `src/lib/` as `lib/`. Returns its output. */
+/** Runs `code`, which may import from `src/`. Returns its output. */
 async function run(permissions: readonly string[], code: string): Promise<string> {
   await using folder = emptyFolder();
   folder.write("cert.pem", CERTIFICATE);
   folder.write("key.pem", PRIVATE_KEY);
-  const lib = pathToFileURL(join(ROOT, "src/lib")).href;
-  const script = folder.write("main.ts", code.replaceAll('"lib/', `"${lib}/`));
+  const src = pathToFileURL(join(ROOT, "src")).href;
+  const script = folder.write("main.ts", code.replaceAll('"src/', `"${src}/`));
   const args = ["run", "--no-prompt", "--no-config", "--allow-read", ...permissions, script];
   return (await runChild(programOf("deno"), args, { cwd: folder.path, timeoutMs: 30_000 })).output;
 }
@@ -25,7 +25,7 @@ test.each([
 ])(
   "with --allow-net=%s, addressesOf() needs no further permission and returns %s",
   async (hosts, expected) => {
-    const code = `import { addressesOf } from "lib/dns.ts";
+    const code = `import { addressesOf } from "src/net/dns.ts";
     console.log(JSON.stringify(await addressesOf("localhost", new AbortController().signal)));`;
     expect((await run([`--allow-net=${hosts}`], code)).trim()).toBe(expected);
   },
@@ -38,8 +38,8 @@ test.each([
 ])(
   "if dial() gets %s but cannot load the ws package, it names the missing permission",
   async (_, options) => {
-    const code = `import { systemClock as clock } from "lib/clock.ts";
-    import { dial } from "lib/dial.ts";
+    const code = `import { systemClock as clock } from "src/lib/clock.ts";
+    import { dial } from "src/net/dial.ts";
     dial("wss://127.0.0.1:1", { failed: console.log }, { clock, timeoutMs: 20_000, ${options} });`;
     expect(await run(["--allow-net"], code)).toContain("--allow-env=WS_NO_BUFFER_UTIL");
   },

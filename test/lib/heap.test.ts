@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { Heap } from "../../src/lib/heap.ts";
+import { Heap } from "../../src/lib/collections/heap.ts";
 import { randomBelow, seededRandom } from "../../src/lib/random.ts";
 
 describe("Heap", () => {

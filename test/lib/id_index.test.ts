@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import { IdIndex, NONE } from "../../src/lib/id_index.ts";
+import { IdIndex, NONE } from "../../src/lib/collections/id_index.ts";
 
 describe("id index", () => {
   test("the id index finds the same slots as a Map after any sequence of calls of set() and delete()", () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import { NameMap, OrderedNameMap } from "../../src/lib/name_map.ts";
+import { NameMap, OrderedNameMap } from "../../src/lib/collections/name_map.ts";
 
 test("a NameMap and an OrderedNameMap have the same entries as a Map after any sequence of calls", () => {
   const names = Array.from({ length: 600 }, (_, number) => "x".repeat(number % 3) + (number || ""));

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { takeRange } from "../../src/lib/take_range.ts";
+import { takeRange } from "../../src/lib/collections/take_range.ts";
 
 const numbered = (size: number): Map<number, string> =>
   new Map(Array.from({ length: size }, (_, index) => [index, `item ${index}`]));

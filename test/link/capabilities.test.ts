@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { encodeCbor } from "../../src/lib/cbor.ts";
+import { encodeCbor } from "../../src/lib/codec/cbor.ts";
 import { CAPABILITIES, decodeGreeting } from "../../src/link/capabilities.ts";
 import { CONTROL } from "../../src/link/contract.ts";
 import { numbered, SimLinks, TEST_PORT } from "../support/sim_links.ts";

@@ -1,7 +1,7 @@
 import { afterAll, describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { type Bytes, concatBytes, equalBytes } from "../../src/lib/bytes.ts";
-import { encodeCbor } from "../../src/lib/cbor.ts";
+import { encodeCbor } from "../../src/lib/codec/cbor.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { ClusterKeys } from "../../src/link/cluster_keys.ts";
 import type { Lane } from "../../src/link/contract.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { countClaim, emptyDigest } from "../../src/replica/digest.ts";
-import { NONE } from "../../src/lib/id_index.ts";
+import { NONE } from "../../src/lib/collections/id_index.ts";
 import { ClaimTable, type Owner } from "../../src/replica/table.ts";
 
 interface ModelClaim {

@@ -4,15 +4,15 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { encodeLong, encodePong } from "../../src/client_protocol.ts";
 import { type Clock, sleep, systemClock } from "../../src/lib/clock.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
-import { resolveLimits, type ServerLimits } from "../../src/server/limits.ts";
-import { listen } from "../../src/server/listen.ts";
-import { Pace } from "../../src/server/sockets/pace.ts";
-import { type RawSocket, ServerSocket } from "../../src/server/sockets/server_socket.ts";
-import { NO_EVENTS } from "../../src/server/upgrade.ts";
-import { AdapterFixture, ADAPTERS, closeOf, fasterClock, Served } from "./adapter_fixture.ts";
-import { OPCODE, RawClient } from "./raw_client.ts";
+import { NO_EVENTS } from "../../src/net/socket.ts";
+import { resolveLimits, type ServerLimits } from "../../src/sockets/limits.ts";
+import { listen } from "../../src/sockets/listen.ts";
+import { Pace } from "../../src/sockets/pace.ts";
+import { type RawSocket, ServerSocket } from "../../src/sockets/server_socket.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { until } from "../support/until.ts";
+import { AdapterFixture, ADAPTERS, closeOf, fasterClock, Served } from "./adapter_fixture.ts";
+import { OPCODE, RawClient } from "./raw_client.ts";
 
 let fixture: AdapterFixture;
 /**

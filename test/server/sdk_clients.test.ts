@@ -15,9 +15,9 @@ import {
 import { connect } from "../../src/client/connect.ts";
 import type { ClientClose, FlotillaClient } from "../../src/client/contract.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import type { Listener } from "../../src/server/contract.ts";
-import { listen } from "../../src/server/listen.ts";
-import { Replies } from "../../src/server/replies.ts";
+import type { Listener } from "../../src/sockets/contract.ts";
+import { listen } from "../../src/sockets/listen.ts";
+import { Replies } from "../../src/gateway/replies.ts";
 import { flotillaRoutes } from "../../src/server/routes.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";

@@ -1,6 +1,6 @@
 import { Buffer } from "node:buffer";
 import { expect, test } from "bun:test";
-import { decodeCbor } from "../../src/lib/cbor.ts";
+import { decodeCbor } from "../../src/lib/codec/cbor.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { Acknowledgements } from "../../src/socket_io/acknowledgements.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Bytes } from "../../src/lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../../src/lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../../src/lib/codec/cbor.ts";
 import { systemClock } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
 import { silentLogger } from "../../src/lib/logger.ts";

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import { describe, expect, test } from "bun:test";
-import { encodeCbor } from "../../src/lib/cbor.ts";
+import { encodeCbor } from "../../src/lib/codec/cbor.ts";
 import { decodeValue, encodeValue } from "../../src/socket_io/values.ts";
 
 const copyOf = (value: unknown): unknown => decodeValue(encodeValue(value));

@@ -5,7 +5,7 @@ import { ClientMemory } from "../../src/connection/client_memory.ts";
 import { Outbox, OUTBOX_DEFAULTS } from "../../src/connection/outbox.ts";
 import { type Bytes, concatBytes } from "../../src/lib/bytes.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import { Checksum } from "../../src/lib/checksum.ts";
+import { Checksum } from "../../src/lib/codec/checksum.ts";
 import { CONTROL, type Lane, type SendResult, type Session, STREAMS } from "../../src/link/contract.ts";
 import { REASON_BYTES_MAX, STREAM_DEFAULTS, WINDOW_BYTES_FIRST } from "../../src/stream/contract.ts";
 import {

@@ -18,13 +18,13 @@ import type {
 import type { ConnectionDetails, ConnectionSink } from "../../src/connection/sink.ts";
 import { ByteBudget } from "../../src/lib/byte_budget.ts";
 import { type Clock, systemClock } from "../../src/lib/clock.ts";
-import { NOWHERE } from "../../src/lib/close_codes.ts";
+import { NOWHERE } from "../../src/net/close_codes.ts";
 import { Emitter, type Unsubscribe } from "../../src/lib/events.ts";
 import { type Logger, silentLogger } from "../../src/lib/logger.ts";
 import { systemRandom } from "../../src/lib/random.ts";
 import { arrived, type Outcome, OUTCOMES } from "../../src/lib/outcome.ts";
-import { Replies } from "../../src/server/replies.ts";
-import type { ServedCluster, Serving } from "../../src/server/serving.ts";
+import { Replies } from "../../src/gateway/replies.ts";
+import type { ServedCluster, Serving } from "../../src/gateway/serving.ts";
 import type { StreamOptions, StreamResult } from "../../src/stream/contract.ts";
 import type { StreamData } from "../../src/stream/cutter.ts";
 import type { OutgoingStream } from "../../src/stream/outgoing.ts";

@@ -11,7 +11,7 @@ import {
 } from "../../src/client_protocol.ts";
 import { type Bytes, concatBytes, fromUtf8 } from "../../src/lib/bytes.ts";
 import type { Clock } from "../../src/lib/clock.ts";
-import { Checksum } from "../../src/lib/checksum.ts";
+import { Checksum } from "../../src/lib/codec/checksum.ts";
 import { FakeSink } from "./fake_sink.ts";
 
 /** A stream as an SDK client sees it. */

@@ -1,8 +1,8 @@
-import type { Socket, SocketEvents } from "../../src/lib/socket.ts";
-import { copyIdentity } from "../../src/server/admission.ts";
-import type { ClientHandlers } from "../../src/server/client.ts";
-import { opener } from "../../src/server/clients.ts";
-import type { Identity, ServedCluster } from "../../src/server/serving.ts";
+import type { Socket, SocketEvents } from "../../src/net/socket.ts";
+import { copyIdentity } from "../../src/gateway/admission.ts";
+import type { ClientHandlers } from "../../src/gateway/client.ts";
+import { opener } from "../../src/gateway/opener.ts";
+import type { Identity, ServedCluster } from "../../src/gateway/serving.ts";
 
 interface ClientOptions {
   readonly isSdk: boolean;

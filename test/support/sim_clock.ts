@@ -8,7 +8,7 @@
  */
 import type { Clock, Timer } from "../../src/lib/clock.ts";
 import { FlotillaError } from "../../src/lib/errors.ts";
-import { Heap } from "../../src/lib/heap.ts";
+import { Heap } from "../../src/lib/collections/heap.ts";
 
 export interface SimClockOptions {
   /** The wall time at the start, in milliseconds since the Unix epoch. Default: 2027-01-01T00:00:00Z. */

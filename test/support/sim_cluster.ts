@@ -3,7 +3,7 @@ import { createCluster, type ServableCluster } from "../../src/create.ts";
 import type { ClusterOptions } from "../../src/cluster/options.ts";
 import type { ConnectionDetails } from "../../src/connection/sink.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import { CLOSE } from "../../src/lib/close_codes.ts";
+import { CLOSE } from "../../src/net/close_codes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { FakeSdk } from "./fake_sdk.ts";
 import { FakeSink } from "./fake_sink.ts";

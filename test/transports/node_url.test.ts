@@ -6,7 +6,7 @@ import { createCluster } from "../../src/create.ts";
 import { flotillaRoutes } from "../../mod.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { dial } from "../../src/lib/dial.ts";
+import { dial } from "../../src/net/dial.ts";
 import { serve, type ServeOptions } from "../../src/server/serve.ts";
 import { AUTHORITY, CERTIFICATE, PRIVATE_KEY } from "../support/certificates.ts";
 import { freePort } from "../support/free_port.ts";

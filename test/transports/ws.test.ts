@@ -3,7 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { type Bytes, utf8 } from "../../src/lib/bytes.ts";
 import { silentLogger } from "../../src/lib/logger.ts";
 import { seededRandom } from "../../src/lib/random.ts";
-import type { Socket } from "../../src/lib/socket.ts";
+import type { Socket } from "../../src/net/socket.ts";
 import type { Path } from "../../src/transport.ts";
 import { WsTransport, type WsTransportOptions } from "../../transports/ws.ts";
 import { transportConformance } from "../support/conformance.ts";

@@ -2,7 +2,7 @@
  * Redis and RabbitMQ together: nodes find each other through Redis and exchange packets through RabbitMQ.
  * While Redis is down, nodes that already know each other still exchange packets.
  */
-import type { BrokerTls } from "../../src/lib/broker_tls.ts";
+import type { BrokerTls } from "../../src/net/broker_tls.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import { rabbitMqBroker } from "./rabbitmq.ts";
 import { redisBroker } from "./redis.ts";

@@ -1,15 +1,15 @@
 /** RabbitMQ as a broker: over TCP, or over a WebSocket for runtimes without TCP. */
-import { loadAmqp } from "../../src/lib/amqp.ts";
+import { loadAmqp } from "../../src/runtime/packages/amqp.ts";
 import {
   type BrokerTls,
   checkBrokerTls,
   checkBrokerTlsFiles,
   runtimeTlsRemedy,
   tlsRemedy,
-} from "../../src/lib/broker_tls.ts";
-import { decodedPart, invalidUrl, parseConnectionString } from "../../src/lib/connection_string.ts";
-import { awaitDns } from "../../src/lib/dns.ts";
-import { withoutBrackets } from "../../src/lib/loopback.ts";
+} from "../../src/net/broker_tls.ts";
+import { decodedPart, invalidUrl, parseConnectionString } from "../../src/net/connection_string.ts";
+import { awaitDns } from "../../src/net/dns.ts";
+import { withoutBrackets } from "../../src/net/loopback.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import { checkAmqpParts } from "./amqp_parts.ts";
 import type { OpenPipe } from "./amqp_pipe.ts";

@@ -4,14 +4,14 @@ import {
   checkBrokerTls,
   checkBrokerTlsFiles,
   runtimeTlsRemedy,
-} from "../../src/lib/broker_tls.ts";
+} from "../../src/net/broker_tls.ts";
 import { systemClock } from "../../src/lib/clock.ts";
-import { invalidUrl, parseConnectionString } from "../../src/lib/connection_string.ts";
-import { awaitDns } from "../../src/lib/dns.ts";
-import { loadRedis, redisRemedy } from "../../src/lib/redis.ts";
-import { RedisConnector } from "../../src/lib/redis_connector.ts";
-import { parseRedisUrl, type RedisUrl } from "../../src/lib/redis_url.ts";
-import { loadUpstash } from "../../src/lib/upstash.ts";
+import { invalidUrl, parseConnectionString } from "../../src/net/connection_string.ts";
+import { awaitDns } from "../../src/net/dns.ts";
+import { loadRedis, redisRemedy } from "../../src/net/redis/redis.ts";
+import { RedisConnector } from "../../src/net/redis/redis_connector.ts";
+import { parseRedisUrl, type RedisUrl } from "../../src/net/redis/redis_url.ts";
+import { loadUpstash } from "../../src/runtime/packages/upstash.ts";
 import type { TransportContext } from "../../src/transport.ts";
 import { isLoopbackUrl } from "../node_list.ts";
 import { type Broker, DEFAULT_LIMITS } from "./contract.ts";

@@ -1,5 +1,5 @@
 /** The appends in flight to one follower, with a limit on their number and bytes (thesis, 10.2.1). */
-import { Deque } from "../../lib/deque.ts";
+import { Deque } from "../../lib/collections/deque.ts";
 
 export class Inflights {
   readonly #messagesMax: number;

@@ -3,7 +3,7 @@
  * the leader when the round started. A read waits for that confirmation (thesis, 6.4), unless the leader
  * holds a lease (thesis, 6.4.1).
  */
-import { Deque } from "../../lib/deque.ts";
+import { Deque } from "../../lib/collections/deque.ts";
 import { jointIndex, type JointVoters } from "./quorum.ts";
 import type { RaftId } from "./types.ts";
 

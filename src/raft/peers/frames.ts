@@ -3,9 +3,9 @@
  */
 import type { Bytes } from "../../lib/bytes.ts";
 import { concatBytes } from "../../lib/bytes.ts";
-import { decodeCbor, encodeCbor } from "../../lib/cbor.ts";
+import { decodeCbor, encodeCbor } from "../../lib/codec/cbor.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { asBoolean, asBytes, asList, asText, asTuple, asWhole } from "../../lib/shape.ts";
+import { asBoolean, asBytes, asList, asText, asTuple, asWhole } from "../../lib/codec/shape.ts";
 import type { RaftId } from "../core/types.ts";
 import {
   asClusterId,

@@ -1,5 +1,5 @@
 /** What a node announces to its peers about its part in Raft. */
-import { asBoolean, asList, asText, asTuple, asWhole } from "../../lib/shape.ts";
+import { asBoolean, asList, asText, asTuple, asWhole } from "../../lib/codec/shape.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { NODE_ID_BYTES_MAX } from "../../lib/limits.ts";
 import { POSITION_MAX } from "../core/message_check.ts";

@@ -3,7 +3,7 @@
  * makes sense (core/message_check.ts).
  */
 import type { Bytes } from "../../lib/bytes.ts";
-import { type Codec, decode, encode, FLAG, list, union, whole } from "../../lib/codec.ts";
+import { type Codec, decode, encode, FLAG, list, union, whole } from "../../lib/codec/codec.ts";
 import type { Message } from "../core/types.ts";
 import { ENTRY, MEMBER, POSITION, PROPOSAL, SNAPSHOT } from "../storage/log_codec.ts";
 

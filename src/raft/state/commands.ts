@@ -10,8 +10,8 @@ import {
   record,
   union,
   whole,
-} from "../../lib/codec.ts";
-import { wrong } from "../../lib/shape.ts";
+} from "../../lib/codec/codec.ts";
+import { wrong } from "../../lib/codec/shape.ts";
 import { CAPABILITY, HOLDER, KEY, LEASE_NAME, RAFT_ID, SESSION, TOKEN, TTL_MS } from "./fields.ts";
 import { MEMBER, type MemberRecord } from "./members.ts";
 

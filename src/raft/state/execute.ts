@@ -1,5 +1,5 @@
 /** Executes commands on the state. A refused command changes nothing. */
-import { utf8Length } from "../../lib/utf8_length.ts";
+import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import type { Command } from "./commands.ts";
 import type { Change } from "./key_values.ts";
 import { type Lease, leaseBytes } from "./leases.ts";

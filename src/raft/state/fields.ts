@@ -1,6 +1,6 @@
 /** The encodings of values that appear in several commands, results or parts of a snapshot. */
-import { checked, type Codec, text, whole } from "../../lib/codec.ts";
-import { asText } from "../../lib/shape.ts";
+import { checked, type Codec, text, whole } from "../../lib/codec/codec.ts";
+import { asText } from "../../lib/codec/shape.ts";
 import { CLUSTER_ID_BYTES_MAX, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN } from "./limits.ts";
 
 export const RAFT_ID: Codec<number> = whole("a raftId", 1);

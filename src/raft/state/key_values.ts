@@ -1,6 +1,6 @@
 /** The map of the user's keys and values, with the revision at which each key was last changed. */
 import { equalBytes } from "../../lib/bytes.ts";
-import { utf8Length } from "../../lib/utf8_length.ts";
+import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import { ITEM_BYTES } from "./limits.ts";
 import { OrderedKeys } from "./ordered_keys.ts";
 

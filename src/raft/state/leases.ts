@@ -3,7 +3,7 @@
  * an expired lease by appending a command to the Raft log. All leases take their fencing tokens from one
  * increasing counter, so that a protected resource can reject requests from a former holder.
  */
-import { utf8Length } from "../../lib/utf8_length.ts";
+import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import { ITEM_BYTES } from "./limits.ts";
 
 export interface Lease {

@@ -1,8 +1,8 @@
 /** The member records in the replicated state, and the raftIds that were permanently removed. */
-import { checked, type Codec, FLAG, nullable, oneOf, record, text } from "../../lib/codec.ts";
+import { checked, type Codec, FLAG, nullable, oneOf, record, text } from "../../lib/codec/codec.ts";
 import { isNodeId } from "../../lib/ids.ts";
 import { PUBLIC_URL_BYTES_MAX } from "../../lib/limits.ts";
-import { wrong } from "../../lib/shape.ts";
+import { wrong } from "../../lib/codec/shape.ts";
 import type { RaftId } from "../core/types.ts";
 import { label, RAFT_ID } from "./fields.ts";
 import { INCARNATION_BYTES_MAX, MEMBERS_MAX, REMOVED_MEMBERS_MAX } from "./limits.ts";

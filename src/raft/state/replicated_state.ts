@@ -5,7 +5,7 @@
  * This folder is pure: it has no clock, randomness, I/O or waiting. It may import `src/lib`, and types of
  * `src/raft/core`.
  */
-import { encode, list } from "../../lib/codec.ts";
+import { encode, list } from "../../lib/codec/codec.ts";
 import { FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
 import { decodeEnvelope, type Envelope } from "./commands.ts";
 import { type Effect, execute } from "./execute.ts";

@@ -1,5 +1,5 @@
 /** The results of commands. A command has the same result on every node, and that result never changes. */
-import { type Codec, oneOf, union, whole } from "../../lib/codec.ts";
+import { type Codec, oneOf, union, whole } from "../../lib/codec/codec.ts";
 import { HOLDER, TOKEN, TTL_MS } from "./fields.ts";
 
 /** The quantities that have a limit. `members` and `leases` are counts; the rest are sizes in bytes. */

@@ -3,7 +3,7 @@
  * equal states give equal bytes.
  */
 import type { Bytes } from "../../lib/bytes.ts";
-import { type Codec, decode, encode, FLAG, list, record, text, whole } from "../../lib/codec.ts";
+import { type Codec, decode, encode, FLAG, list, record, text, whole } from "../../lib/codec/codec.ts";
 import { FlotillaError } from "../../lib/errors.ts";
 import { CAPABILITY, CLUSTER_ID, HOLDER, LEASE_NAME, RAFT_ID, SESSION, TTL_MS } from "./fields.ts";
 import { KeyValues, type StoredValue } from "./key_values.ts";

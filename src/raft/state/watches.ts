@@ -2,8 +2,8 @@
  * Keeps the latest changes of the map for watchers. Each watcher asks for the changes after the last revision
  * it has seen. If those changes have been discarded, the watch ends with the error `compacted`.
  */
-import { Deque } from "../../lib/deque.ts";
-import { utf8Length } from "../../lib/utf8_length.ts";
+import { Deque } from "../../lib/collections/deque.ts";
+import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import type { Change } from "./key_values.ts";
 import { HISTORY_BYTES_MAX, HISTORY_CHANGES_MAX, ITEM_BYTES } from "./limits.ts";
 

@@ -3,9 +3,9 @@
  * as byte strings. The translation is deterministic, so nodes that migrate separately keep equal logs.
  */
 import { type Bytes, fromUtf8, getUint32 } from "../../lib/bytes.ts";
-import { decodeCbor } from "../../lib/cbor.ts";
+import { decodeCbor } from "../../lib/codec/cbor.ts";
 import { FlotillaError } from "../../lib/errors.ts";
-import { asBoolean, asBytes, asList, asTuple, asWhole, wrong } from "../../lib/shape.ts";
+import { asBoolean, asBytes, asList, asTuple, asWhole, wrong } from "../../lib/codec/shape.ts";
 import { type Command, encodeEnvelope, type MemberRecord } from "../state/commands.ts";
 import { STATE_BYTES_MAX } from "../state/limits.ts";
 import type { Result } from "../state/results.ts";

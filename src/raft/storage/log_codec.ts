@@ -15,7 +15,7 @@ import {
   REST,
   union,
   whole,
-} from "../../lib/codec.ts";
+} from "../../lib/codec/codec.ts";
 import { POSITION_MAX } from "../core/message_check.ts";
 import type { ConfChange, ConfState, ConfStep, Entry, Proposal, RaftId, Snapshot } from "../core/types.ts";
 

@@ -1,7 +1,7 @@
 /** The tables of a member's SQLite database, and how they are created, copied and read. */
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 import { FlotillaError, shown } from "../../lib/errors.ts";
-import { asWhole } from "../../lib/shape.ts";
+import { asWhole } from "../../lib/codec/shape.ts";
 import { POSITION_MAX } from "../core/message_check.ts";
 import type { Entry } from "../core/types.ts";
 import { decodeEntry, decodeSnapshot } from "./log_codec.ts";

@@ -2,7 +2,7 @@
  * Witness records in Redis. The keys are hashed and the values are numbers, so the names of nodes are not
  * visible in Redis.
  *
- * A value is `run content`. The run names the Redis process in which the record was created (lib/redis_run.ts). If
+ * A value is `run content`. The run names the Redis process in which the record was created (net/redis/redis_run.ts). If
  * another process answers, Redis has restarted or failed over, and may have lost recent writes. The record then counts
  * as lost. The formats:
  * - 0: the run is a `run_id`, the content lacks its fifth number, and the key is derived with the cluster's secret.
@@ -10,17 +10,17 @@
  * - 1: the run is a `run_id`. Written wherever Redis tells its `run_id`, so that older nodes can share the record.
  * - 2: the run is `v2:` and the hash of a marker script.
  */
-import type { BrokerTls } from "../../lib/broker_tls.ts";
+import type { BrokerTls } from "../../net/broker_tls.ts";
 import { hex, utf8 } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { derivedNameKey } from "../../lib/derived_bits.ts";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Random, systemRandom } from "../../lib/random.ts";
-import { CONNECT_MS_MAX, type RedisClient, redisRemedy } from "../../lib/redis.ts";
-import { type RedisConnection, RedisConnector } from "../../lib/redis_connector.ts";
-import { currentRun, isCurrentRun } from "../../lib/redis_run.ts";
-import { parseRedisUrl } from "../../lib/redis_url.ts";
+import { CONNECT_MS_MAX, type RedisClient, redisRemedy } from "../../net/redis/redis.ts";
+import { type RedisConnection, RedisConnector } from "../../net/redis/redis_connector.ts";
+import { currentRun, isCurrentRun } from "../../net/redis/redis_run.ts";
+import { parseRedisUrl } from "../../net/redis/redis_url.ts";
 import { type Secret, secretsOf } from "../../lib/secret.ts";
 import type { RaftId } from "../core/types.ts";
 import type { Records } from "./records.ts";

@@ -1,6 +1,6 @@
 import { FlotillaError } from "../../lib/errors.ts";
-import { errorResponse } from "../errors.ts";
-import type { ServedCluster } from "../serving.ts";
+import { errorResponse } from "../../sockets/errors.ts";
+import type { ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { parseJson, readText, requireConnectionId, wholeNumber } from "./input.ts";
 import { messageOf } from "./messages.ts";

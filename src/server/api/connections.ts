@@ -1,10 +1,10 @@
 import { utf8 } from "../../lib/bytes.ts";
-import { CLOSE } from "../../lib/close_codes.ts";
-import { sendableCode } from "../../lib/close_frame.ts";
+import { CLOSE } from "../../net/close_codes.ts";
+import { sendableCode } from "../../net/close_frame.ts";
 import { FlotillaError, shown } from "../../lib/errors.ts";
 import { CLOSE_REASON_BYTES_MAX } from "../../lib/limits.ts";
 import type { Cluster, ConnectionInfo } from "../../cluster/contract.ts";
-import { errorResponse } from "../errors.ts";
+import { errorResponse } from "../../sockets/errors.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { requireConnectionId, wholeNumber } from "./input.ts";
 

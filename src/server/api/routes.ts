@@ -1,11 +1,11 @@
 import type { DrainOptions } from "../../cluster/contract.ts";
 import { DRAIN_RULES } from "../../cluster/drain_options.ts";
 import { describeThrown, FlotillaError, shown } from "../../lib/errors.ts";
-import { Hono, type HonoApp } from "../../lib/hono.ts";
+import { Hono, type HonoApp } from "../../runtime/packages/hono.ts";
 import { checkOptions } from "../../lib/option_rules.ts";
-import type { ServerBindings } from "../contract.ts";
-import { errorResponse, thrownResponse } from "../errors.ts";
-import type { RouteOptions, ServedCluster } from "../serving.ts";
+import type { ServerBindings } from "../../sockets/contract.ts";
+import { errorResponse, thrownResponse } from "../../sockets/errors.ts";
+import type { RouteOptions, ServedCluster } from "../../gateway/serving.ts";
 import type { HttpContext } from "../upgrade.ts";
 import { accessCheck } from "./access.ts";
 import {

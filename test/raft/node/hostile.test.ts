@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "bun:test";
 import { type Bytes, concatBytes, unhex, utf8 } from "../../../src/lib/bytes.ts";
-import { encodeCbor } from "../../../src/lib/cbor.ts";
+import { encodeCbor } from "../../../src/lib/codec/cbor.ts";
 import { CONTROL, type Lane, STREAMS } from "../../../src/link/contract.ts";
 import { RAFT_PORT } from "../../../src/link/ports.ts";
 import type { Message, Snapshot } from "../../../src/raft/core/types.ts";

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { every, systemClock, type Timer } from "../../../src/lib/clock.ts";
 import { silentLogger } from "../../../src/lib/logger.ts";
 import { systemRandom } from "../../../src/lib/random.ts";
-import { loadRedis } from "../../../src/lib/redis.ts";
+import { loadRedis } from "../../../src/net/redis/redis.ts";
 import { ClusterLinks } from "../../../src/link/links.ts";
 import { RaftNode } from "../../../src/raft/raft_node.ts";
 import { RedisRecords } from "../../../src/raft/witness/redis_records.ts";

@@ -1,7 +1,7 @@
 /**
  * Simulated time and randomness. Events run in chronological order, and one seed determines the whole run.
  */
-import { Heap } from "../../../src/lib/heap.ts";
+import { Heap } from "../../../src/lib/collections/heap.ts";
 import { type Random, randomBelow } from "../../../src/lib/random.ts";
 
 interface Event {

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import process from "node:process";
 import { connect, createCluster, flotillaRoutes, listen, type StreamOptions } from "../../../mod.ts";
-import { Hono } from "../../../src/lib/hono.ts";
+import { Hono } from "../../../src/runtime/packages/hono.ts";
 import { until } from "../../support/until.ts";
 import { RandomSource } from "./random_source.ts";
 import type { Receiving, Sending, Sent, WorkerJob } from "./stream_fleet.ts";

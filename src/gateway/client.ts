@@ -1,0 +1,307 @@
+import {
+  announcementOf,
+  checkErrorLength,
+  decodeCapabilities,
+  decodeFromClient,
+  encodeMessage,
+  encodeReply,
+  isLong,
+  KIND,
+  LONG_BYTES,
+  replyOf,
+  type RequestFrame,
+  TOPIC,
+} from "../client_protocol.ts";
+import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import { ABNORMAL, CLOSE } from "../net/close_codes.ts";
+import { describeThrown, FlotillaError, reasonOf } from "../lib/errors.ts";
+import type { Socket, SocketEvents } from "../net/socket.ts";
+import { isLonger } from "../lib/codec/utf8_length.ts";
+import type { IdentityCopy } from "./admission.ts";
+import { asChannelError, ClientChannels } from "./client_channels.ts";
+import type { Expiry } from "./expiry.ts";
+import type { RouteOptions, ServedCluster } from "./serving.ts";
+import { tooLongReason } from "../sockets/server_socket.ts";
+import { Turns } from "./turns.ts";
+
+/** The application's handlers for client messages and requests. */
+export type ClientHandlers = Pick<RouteOptions, "onMessage" | "onRequest" | "concurrency" | "authorize">;
+
+/**
+ * Passes the events of a socket to its client. This is a class because closures would need more memory for
+ * each client.
+ */
+export class ClientEvents implements SocketEvents {
+  readonly client: Client;
+
+  constructor(client: Client) {
+    this.client = client;
+  }
+
+  message(data: string | Uint8Array<ArrayBuffer>): void {
+    return this.client.received(data) as void;
+  }
+
+  drain(): void {
+    this.client.onDrain?.();
+  }
+
+  close(code: number): void {
+    this.client.ended(code);
+  }
+}
+
+/** A registered client. Passes incoming messages to `onMessage`, and outgoing messages to the socket. */
+export class Client implements ConnectionSink {
+  onDrain: (() => void) | undefined = undefined;
+  messagesIn = 0;
+  isUploading = false;
+  capabilities: readonly string[] | undefined = undefined;
+  /** Undefined if the client's credentials do not expire. */
+  expiry: Expiry | undefined = undefined;
+  readonly envelope: ((message: Bytes) => Bytes) | undefined;
+  readonly requestUrl: string | undefined;
+  readonly #cluster: ServedCluster;
+  readonly #options: ClientHandlers;
+  readonly #connectionId: string;
+  readonly #socket: Socket;
+  readonly #messageBytesMax: number;
+  /** When the socket opened, in `Clock.now()` milliseconds. */
+  readonly #connectedAt: number;
+  /** The queue of the client's messages. Undefined until the client sends a message, to save memory. */
+  #turns: Turns | undefined;
+  #identity: IdentityCopy;
+  /** Handles the client's channel operations. Created on first use, to save memory. */
+  #ownChannels: ClientChannels | undefined;
+  /** Resolves when the socket has closed. Created on first use, to save memory. */
+  #end: PromiseWithResolvers<void> | undefined;
+
+  constructor(
+    cluster: ServedCluster,
+    options: ClientHandlers,
+    connectionId: string,
+    socket: Socket,
+    identity: IdentityCopy,
+    { isSdk, requestUrl, messageBytesMax }: {
+      isSdk: boolean;
+      requestUrl: string | undefined;
+      messageBytesMax: number;
+    },
+  ) {
+    this.envelope = isSdk ? encodeMessage : undefined;
+    this.requestUrl = requestUrl;
+    this.#cluster = cluster;
+    this.#options = options;
+    this.#connectionId = connectionId;
+    this.#socket = socket;
+    this.#identity = identity;
+    this.#messageBytesMax = messageBytesMax;
+    this.#connectedAt = cluster.serving.clock.now();
+  }
+
+  get bufferedBytes(): number {
+    return this.#socket.bufferedBytes;
+  }
+
+  get isPaused(): boolean {
+    return this.#socket.isPaused === true;
+  }
+
+  send(data: string | Uint8Array<ArrayBuffer>): boolean {
+    const announcement = this.envelope === undefined ? undefined : announcementOf(data, LONG_BYTES);
+    if (announcement !== undefined) this.#socket.send(announcement);
+    return this.#socket.send(data);
+  }
+
+  close(code: number, reason: string): void {
+    this.#socket.close(code, reason);
+    // The backlog of a replaced client is still handled, but `remove()` and `user().close()` no longer find the
+    // client. So it must not keep its cached rights.
+    if (code === CLOSE.replaced && this.isPaused) this.#channels.ended();
+    // If the process ended now, the client would lose its last messages and the close code. A leaving node
+    // waits for SDK clients before it closes their sockets, so it waits again only for held-back messages.
+    if (this.envelope !== undefined && !this.isPaused) return;
+    this.#cluster.serving.handling((this.#end ??= Promise.withResolvers()).promise);
+  }
+
+  replyWaits(sent: Promise<void>): void {
+    this.#socket.replyWaits?.(sent);
+  }
+
+  terminate(): void {
+    this.#socket.terminate();
+  }
+
+  /** Handles one WebSocket message: an application message, or an SDK client's request or stream frame. */
+  received(data: string | Bytes): unknown {
+    if (this.envelope === undefined) return this.#message(data);
+    // Counts the end of every upload, because `#accepts()` does not count a long reply.
+    if (this.isUploading) this.messagesIn++;
+    this.isUploading = typeof data !== "string" && isLong(data);
+    if (this.isUploading) return;
+    if (typeof data === "string" || data[0] === KIND.message) {
+      const message = typeof data === "string" ? data : data.subarray(1);
+      return this.#accepts(message) ? this.#message(message) : undefined;
+    }
+    try {
+      if (data[0] === KIND.capabilities) return void (this.capabilities = decodeCapabilities(data));
+      const frame = data[0] === KIND.request ? decodeFromClient(data) : undefined;
+      if (frame?.kind === "request") return this.#accepts(frame.data) ? this.#request(frame) : undefined;
+      checkErrorLength(data);
+      this.#cluster.serving.clientFrame(this.#connectionId, this, data);
+    } catch (thrown) {
+      this.#cluster.serving.countRejection("bad-request");
+      this.#socket.close(CLOSE.protocolError, reasonOf(thrown));
+    }
+  }
+
+  /**
+   * Passes messages to `onMessage` in order. Returns a promise if the message is queued or handled
+   * asynchronously, so that the socket can apply backpressure. Stream frames bypass the queue.
+   */
+  #message(data: string | Uint8Array<ArrayBuffer>): unknown {
+    const { onMessage } = this.#options;
+    if (onMessage === undefined) return;
+    try {
+      const handled = this.#inTurn(() =>
+        onMessage(this.#connectionId, data, this.#cluster, this.#identity.original)
+      )
+        ?.catch((thrown) => this.#failed(thrown));
+      if (handled !== undefined) this.#cluster.serving.handling(handled);
+      return handled;
+    } catch (thrown) {
+      this.#failed(thrown);
+    }
+  }
+
+  /**
+   * Calls `onMessage` for a message that the client has sent with `acknowledge`. If `onMessage` fails, this
+   * method rejects, and the connection stays open. Without `acknowledge`, the same failure would close the
+   * connection.
+   */
+  async #confirmed(data: string | Bytes): Promise<void> {
+    const call = async (): Promise<unknown> =>
+      await this.#options.onMessage?.(this.#connectionId, data, this.#cluster, this.#identity.original);
+    let results: PromiseSettledResult<unknown>[] = [];
+    await this.#inTurn(async () => {
+      results = await Promise.allSettled([call()]);
+    });
+    const [result] = results;
+    if (result === undefined) {
+      throw new FlotillaError(
+        "closed",
+        "cannot handle a message: an earlier message from this client failed",
+      );
+    }
+    if (result.status === "rejected") throw result.reason;
+  }
+
+  #inTurn(handle: () => unknown): Promise<void> | undefined {
+    this.#turns ??= new Turns(this.#options.concurrency ?? 1);
+    return this.#turns.take(handle);
+  }
+
+  /**
+   * Increments `messagesIn` and checks the length of an SDK client's message. If the message is too long,
+   * closes the socket and returns false. The socket itself accepts slightly longer messages, to leave room
+   * for the SDK's framing.
+   */
+  #accepts(data: string | Bytes): boolean {
+    this.messagesIn++;
+    if (!isLonger(data, this.#messageBytesMax)) return true;
+    this.#socket.close(CLOSE.tooLarge, tooLongReason(this.#messageBytesMax));
+    return false;
+  }
+
+  #request(request: RequestFrame): Promise<void> {
+    const isMemberList = request.topic === TOPIC.members;
+    // Member lists are not cached: a client that repeats the request after a reconnect needs the current list.
+    // Neither are the replies to `subscribe` and `unsubscribe`, because the SDK never repeats these requests.
+    const frame = isMemberList || request.topic === TOPIC.subscribe || request.topic === TOPIC.unsubscribe
+      ? replyFrame(request.number, this.#answer(request))
+      : this.#cluster.serving.replies.to(request, this.#connectedAt, () => this.#answer(request));
+    // A shutdown must wait for the handler even if the client disconnects before the reply.
+    this.#cluster.serving.handling(frame);
+    // The node spreads member lists over several turns, which must not count as slowness of the client.
+    return this.#cluster.serving.reply(this.#connectionId, this, frame, isMemberList ? "delayed" : "burst");
+  }
+
+  #answer(request: RequestFrame): Promise<string | Uint8Array | FlotillaError> {
+    const { topic, data } = request;
+    const { onRequest } = this.#options;
+    const id = this.#connectionId;
+    if (topic >= TOPIC.subscribe && topic <= TOPIC.members) {
+      return this.#channels.answer(request).catch(asChannelError);
+    }
+    const handler = topic === TOPIC.message
+      ? () => this.#confirmed(data)
+      : topic === TOPIC.application && onRequest !== undefined
+      ? () => onRequest(id, data, this.#cluster, this.#identity.original)
+      : undefined;
+    return replyOf(handler, (thrown) => {
+      const { serving } = this.#cluster;
+      serving.countRejection("handler-failed");
+      serving.logger.error("the handler of a request failed", {
+        connectionId: id,
+        ...describeThrown(thrown),
+      });
+    });
+  }
+
+  // --- Channels ---
+
+  get #channels(): ClientChannels {
+    const { serving } = this.#cluster;
+    const { authorize } = this.#options;
+    return this.#ownChannels ??= new ClientChannels(
+      serving,
+      authorize,
+      this.#connectionId,
+      this,
+      this.#identity,
+    );
+  }
+
+  /** Subscribes the client to the channels listed in its identity and its URL. */
+  enter(inUrl: readonly string[]): void {
+    this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
+  }
+
+  removedFrom(channel: string, by: RemovedBy): boolean {
+    if (by === "application") this.expiry?.removedFrom(channel);
+    return this.#ownChannels?.removedFrom(channel, by) === true;
+  }
+
+  /** Updates the client's identity and channel rights after the client has renewed its credentials. */
+  renewed(identity: IdentityCopy, removed: Iterable<string>): void {
+    const channels = identity.channels === undefined ? this.#ownChannels : this.#channels;
+    this.#identity = identity;
+    void channels?.renewed(identity, removed);
+  }
+
+  ended(code: number): void {
+    if (code === CLOSE.tooLarge) this.#cluster.serving.countRejection("too-large");
+    if (code === CLOSE.unfinished) this.#cluster.serving.countRejection("unfinished");
+    if (code === ABNORMAL) this.#cluster.serving.countRejection("vanished");
+    (this.#end ??= Promise.withResolvers()).resolve();
+    this.#ownChannels?.ended();
+    const id = this.#connectionId;
+    this.#cluster.serving.channels.paceClose(id, () => this.#cluster.unregisterConnection(id, this));
+  }
+
+  #failed(thrown: unknown): void {
+    const { logger, countRejection } = this.#cluster.serving;
+    countRejection("handler-failed");
+    logger.error("closing a client: onMessage failed", {
+      connectionId: this.#connectionId,
+      ...describeThrown(thrown),
+    });
+    this.#socket.close(CLOSE.internal, "a handler failed");
+  }
+}
+
+/** Encodes the reply once it is ready. A closure in `Client.#request()` would keep the whole request in memory. */
+function replyFrame(number: number, answer: Promise<string | Uint8Array | FlotillaError>): Promise<Bytes> {
+  return answer.then((data) => encodeReply(number, data));
+}

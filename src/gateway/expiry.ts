@@ -1,0 +1,211 @@
+import { decodeRenewal, encodeRenew, KIND } from "../client_protocol.ts";
+import type { Timer } from "../lib/clock.ts";
+import { CLOSE, EXPIRED } from "../net/close_codes.ts";
+import { reasonOf } from "../lib/errors.ts";
+import { withParameters } from "../lib/query.ts";
+import type { Socket, SocketEvents } from "../net/socket.ts";
+import { type Admission, type IdentityCopy, refusalOfUrl } from "./admission.ts";
+import type { Serving } from "./serving.ts";
+
+/**
+ * The server asks a client to renew its credentials this many ms before they expire. For short-lived
+ * credentials, it asks halfway to the expiry.
+ */
+const RENEW_BEFORE_MS = 60_000;
+/**
+ * When less than this many ms are left, the server ignores renewals that do not change the expiry. Such credentials
+ * could expire while `authorize` rechecks them. Its refusals would end the subscriptions for good, although the client is
+ * about to reconnect with fresh credentials.
+ */
+const NEARLY_EXPIRED_MS = 5_000;
+/**
+ * The server's last request for new credentials comes this many ms before the expiry. keycloak-js refreshes a token
+ * only in its last 5 seconds. If many credentials expire together, further requests would delay the clients' reconnects.
+ */
+const LAST_REQUEST_MS = 3_500;
+/** For short-lived credentials, the last request comes when this fraction of their lifetime is left. */
+const LAST_REQUEST_SHARE = 0.1;
+/** An `expiresAt` that is computed from a session's remaining time may differ by this many ms in each call. */
+const EXPIRY_JITTER_MS = 1_000;
+/** The shortest interval between two requests for new credentials, in ms. */
+const RENEW_MS_MIN = 20;
+/** The longest time between two checks of the system clock, in ms. Timers do not notice when that clock jumps. */
+const CLOCK_CHECK_MS = 60_000;
+/**
+ * The maximum number of renewals that a client can save up. The client may renew its credentials once per
+ * request from the server, which sends up to 5 requests before the credentials expire.
+ *
+ * Each renewal restarts the `authorize` checks, so a client with unlimited renewals could keep postponing a
+ * refusal.
+ */
+export const SAVED_RENEWALS_MAX = 16;
+/**
+ * The maximum number of parameters in a renewal and the handshake's URL together. Unlike the limit for a handshake,
+ * it includes `channel`, because `newConnectionsPerSecond` does not limit renewals.
+ */
+const RENEWAL_PARAMETERS_MAX = 400;
+
+/** An admitted client's identity, and the data needed to renew its credentials. */
+export interface Authorization {
+  /** The client's first identity. */
+  readonly identity: IdentityCopy;
+  /** The URL and headers of the client's handshake. */
+  readonly url: string;
+  readonly headers: Headers;
+  /** Authenticates renewed credentials. Undefined if the client cannot renew its credentials. */
+  readonly identify: ((request: Request) => Promise<Admission>) | undefined;
+  /**
+   * Called when the client's new credentials have been accepted. `removed` lists the channels from which the
+   * application removed the client while `authenticate` was running.
+   */
+  readonly renewed: (identity: IdentityCopy, removed: Iterable<string>) => void;
+}
+
+/**
+ * Closes a client with 4001 when its authorization expires, and forwards all socket events to `events`.
+ *
+ * Before an SDK client's authorization expires, the node asks the client for new credentials. The client
+ * calls its `query` function and sends the resulting parameters. The node puts these parameters into the URL
+ * of the original handshake request and calls `authenticate` again. If `authenticate` accepts the request,
+ * the connection stays open.
+ */
+export class Expiry implements SocketEvents {
+  readonly #events: SocketEvents;
+  readonly #socket: Socket;
+  readonly #authorization: Authorization;
+  readonly #serving: Pick<Serving, "clock" | "countRejection">;
+  #expiresAt: number;
+  /** The `wallTime()` at which the current credentials were accepted. */
+  #acceptedAt: number;
+  /** The longest lifetime of this client's credentials so far, in ms. */
+  #lifetimeMs = 0;
+  #timer: Timer | undefined;
+  /** The number of unanswered renewal requests. A client does not answer if its `query` function fails. */
+  #unanswered = 0;
+  /** The sequence number of the latest credential renewal that the client has sent. */
+  #lastReceived = 0;
+  /** The sequence number of the last renewal accepted. */
+  #lastAccepted = 0;
+  /** For each renewal in progress, the channels from which the client was removed since the renewal began. */
+  #removals: Set<string>[] = [];
+  #ended = false;
+
+  constructor(
+    events: SocketEvents,
+    socket: Socket,
+    authorization: Authorization,
+    serving: Pick<Serving, "clock" | "countRejection">,
+  ) {
+    this.#events = events;
+    this.#socket = socket;
+    this.#authorization = authorization;
+    this.#serving = serving;
+    this.#expiresAt = authorization.identity.expiresAt ?? Infinity;
+    this.#acceptedAt = serving.clock.wallTime();
+    this.#wait();
+  }
+
+  message(data: string | Uint8Array<ArrayBuffer>): void {
+    if (typeof data === "string" || data[0] !== KIND.renewal || this.#authorization.identify === undefined) {
+      return this.#events.message(data);
+    }
+    if (this.#unanswered === 0) return this.#refuse("the server has not asked for new credentials");
+    this.#unanswered--;
+    try {
+      void this.#renew(decodeRenewal(data));
+    } catch (thrown) {
+      this.#refuse(reasonOf(thrown));
+    }
+  }
+
+  drain(): void {
+    this.#events.drain?.();
+  }
+
+  close(code: number, reason: string): void {
+    this.#ended = true;
+    this.#timer?.cancel();
+    this.#events.close(code, reason);
+  }
+
+  /** Must be called when the application has removed the client from a channel. */
+  removedFrom(channel: string): void {
+    for (const removed of this.#removals) removed.add(channel);
+  }
+
+  #wait(): void {
+    const now = this.#serving.clock.wallTime();
+    const leftMs = this.#expiresAt - now;
+    this.#lifetimeMs = Math.max(this.#lifetimeMs, leftMs);
+    const lastRequestMs = Math.min(LAST_REQUEST_MS, LAST_REQUEST_SHARE * this.#lifetimeMs);
+    const halfwayMs = Math.min(leftMs / 2, RENEW_BEFORE_MS);
+    // If the halfway point is close to the final renewal request, only the final request is sent.
+    const untilRenewalMs = leftMs - (halfwayMs < 2 * lastRequestMs ? lastRequestMs : halfwayMs);
+    const mayRenew = this.#authorization.identify !== undefined && untilRenewalMs >= RENEW_MS_MIN;
+    this.#callAt(mayRenew ? now + untilRenewalMs : this.#expiresAt, () => {
+      if (this.#serving.clock.wallTime() >= this.#expiresAt) {
+        this.#serving.countRejection("unauthorized");
+        return this.#socket.close(CLOSE.unauthorized, EXPIRED);
+      }
+      if (mayRenew && this.#socket.send(encodeRenew()) && this.#unanswered < SAVED_RENEWALS_MAX) {
+        this.#unanswered++;
+      }
+      this.#wait();
+    });
+  }
+
+  /** Calls `fire` when the system clock reaches `time`, a Unix timestamp in milliseconds. */
+  #callAt(time: number, fire: () => void): void {
+    const { clock } = this.#serving;
+    const delayMs = Math.max(Math.ceil(time - clock.wallTime()), 0);
+    this.#timer = delayMs > CLOCK_CHECK_MS
+      ? clock.timer(CLOCK_CHECK_MS, () => this.#callAt(time, fire))
+      : clock.timer(delayMs, fire);
+  }
+
+  /**
+   * Authenticates the client's new credentials and updates the expiry time. If the credentials are rejected,
+   * nothing changes, and the client may try again at the next renewal request.
+   */
+  async #renew(queryText: string): Promise<void> {
+    const { identity, url, headers, identify } = this.#authorization;
+    if (`${url}&${queryText}`.split("&").length > RENEWAL_PARAMETERS_MAX) return;
+    // `identify` would reject such a query too, but only after the slow parsing below.
+    if (refusalOfUrl(`?${queryText}`) !== undefined) return;
+    const renewed = withParameters(url, `${new URLSearchParams(queryText)}`);
+    const number = ++this.#lastReceived;
+    const removed = new Set<string>();
+    this.#removals.push(removed);
+    const admission = await identify?.(new Request(renewed.href, { headers }));
+    this.#removals = this.#removals.filter((other) => other !== removed);
+    if (this.#ended || !admission?.admitted || number < this.#lastAccepted) return;
+    // The new credentials must have the same connectionId and userId as the old ones. Otherwise, a signed-in
+    // client could keep its connection open by renewing with anonymous credentials.
+    if (admission.identity.connectionId !== identity.connectionId) return;
+    if (admission.identity.userId !== identity.userId) return;
+    const { expiresAt = Infinity } = admission.identity;
+    if (this.#isNearlyExpired() && this.#isSameExpiry(expiresAt)) return;
+    this.#lastAccepted = number;
+    this.#acceptedAt = this.#serving.clock.wallTime();
+    this.#expiresAt = expiresAt;
+    this.#authorization.renewed(admission.identity, removed);
+    this.#timer?.cancel();
+    if (this.#expiresAt !== Infinity) this.#wait();
+  }
+
+  #isNearlyExpired(): boolean {
+    return this.#expiresAt - this.#serving.clock.wallTime() < NEARLY_EXPIRED_MS;
+  }
+
+  /** Whether `expiresAt` is the current expiry, apart from jitter. */
+  #isSameExpiry(expiresAt: number): boolean {
+    // Credentials with a short lifetime gain only the time since they were last renewed. That is not jitter.
+    const ageMs = this.#serving.clock.wallTime() - this.#acceptedAt;
+    return Math.abs(expiresAt - this.#expiresAt) <= Math.min(EXPIRY_JITTER_MS, ageMs / 2);
+  }
+
+  #refuse(reason: string): void {
+    this.#serving.countRejection("bad-request");
+    this.#socket.close(CLOSE.protocolError, reason);
+  }
+}

@@ -1,0 +1,150 @@
+/** Turns the socket of an admitted client into a connection of the cluster. */
+import { encodeHello, encodePong, sdkMessageBytesMax } from "../client_protocol.ts";
+import { distinctNames } from "../lib/collections/name_map.ts";
+import { CLOSE } from "../net/close_codes.ts";
+import { NO_EVENTS, type Socket, type SocketEvents } from "../net/socket.ts";
+import { hostAndPort } from "../sockets/address.ts";
+import type { OpenSocket, RemoteAddress, UpgradeOptions } from "../sockets/contract.ts";
+import { decoded } from "../sockets/plain_path.ts";
+import type { Admission } from "./admission.ts";
+import { Client, ClientEvents, type ClientHandlers } from "./client.ts";
+import { Expiry } from "./expiry.ts";
+import type { ServedCluster } from "./serving.ts";
+
+/** All clients without tags share this empty object, to save memory. */
+const NO_TAGS: Readonly<Record<string, string>> = Object.freeze({});
+/** This node sends this frame to tell an SDK client that the node is alive. */
+const HEARTBEAT = encodePong();
+
+/**
+ * Returns the options for the socket of a client. An SDK client gets a higher message limit, to allow for the
+ * SDK's framing overhead.
+ */
+export function socketOptions({ isSdk, messageBytesMax }: Arrival): UpgradeOptions {
+  if (!isSdk) return { messageBytesMax };
+  return { messageBytesMax: sdkMessageBytesMax(messageBytesMax), heartbeat: HEARTBEAT };
+}
+
+/**
+ * Returns the function that admits a client when its socket has opened. `identifyAgain` authenticates an SDK
+ * client's renewed credentials. If `identifyAgain` is omitted, the client has to reconnect when its
+ * credentials expire.
+ */
+export function opener(
+  cluster: ServedCluster,
+  options: ClientHandlers,
+  admission: Admission,
+  arrival: Arrival,
+  identifyAgain?: (request: Request) => Promise<Admission>,
+): OpenSocket {
+  const open: OpenSocket = (socket) => admit(cluster, options, admission, socket, arrival);
+  if (!admission.admitted || (admission.identity.expiresAt ?? Infinity) === Infinity) return open;
+  const authorization = {
+    identity: admission.identity,
+    url: arrival.url,
+    headers: new Headers(arrival.headers),
+    identify: arrival.isSdk ? identifyAgain : undefined,
+  };
+  return (socket) => {
+    const events = open(socket);
+    const client = events instanceof ClientEvents ? events.client : undefined;
+    const expiry = new Expiry(events, socket, {
+      ...authorization,
+      renewed: (identity, removed) => client?.renewed(identity, removed),
+    }, cluster.serving);
+    if (client !== undefined) client.expiry = expiry;
+    return expiry;
+  };
+}
+
+/** The details of a client's handshake. */
+export interface Arrival {
+  readonly url: string;
+  readonly headers: Headers;
+  /** Whether the client speaks the protocol in `client_protocol.ts`. */
+  readonly isSdk: boolean;
+  /** The client's address. Undefined if it is unknown. */
+  readonly remote: Pick<RemoteAddress, "address" | "port"> | undefined;
+  /** The longest message that the client may send, in bytes. */
+  readonly messageBytesMax: number;
+  /** The value of `RecentCloses.count` when the handshake began. */
+  readonly closeCount: number;
+}
+
+/**
+ * Registers the client of a new socket with the cluster, or closes the socket if the client may not connect.
+ */
+function admit(
+  cluster: ServedCluster,
+  options: ClientHandlers,
+  admission: Admission,
+  socket: Socket,
+  arrival: Arrival,
+): SocketEvents {
+  if (!admission.admitted) {
+    cluster.serving.countRejection(admission.kind);
+    socket.close(admission.code, admission.reason);
+    return NO_EVENTS;
+  }
+  const { url, isSdk, remote, messageBytesMax } = arrival;
+  // SDK clients subscribe to channels by sending requests. Other clients list their channels in the URL.
+  const names = isSdk ? [] : channelsIn(url);
+  if (names === undefined) {
+    cluster.serving.countRejection("bad-request");
+    socket.close(CLOSE.unauthorized, "cannot use a channel: its name must be percent-encoded UTF-8");
+    return NO_EVENTS;
+  }
+  const endpoint = new URL(url).pathname;
+  const { connectionId, ownId, identity } = admission;
+  // A redirect must keep the `channel` parameters, so a URL that has some needs no further check.
+  const requestUrl = isSdk ? undefined : names.length > 0 ? url : urlToRepeat(url, ownId);
+  const { userId = null, tags = NO_TAGS, channels } = identity;
+  const { recentCloses } = cluster.serving.channels;
+  const close = userId === null ? undefined : recentCloses.since(arrival.closeCount, userId);
+  if (close !== undefined) {
+    cluster.serving.countRejection("unauthorized");
+    socket.close(close.code, close.reason);
+    return NO_EVENTS;
+  }
+  // An SDK client adds its id to the redirect URL itself. For other clients, this node adds the id.
+  const idToKeep = ownId && !isSdk ? connectionId : null;
+  const goodbye = cluster.serving.turnAway(endpoint, idToKeep, requestUrl);
+  if (goodbye !== null) {
+    socket.close(CLOSE.leaving, goodbye);
+    return NO_EVENTS;
+  }
+  // The `hello` frame must reach the client first, so it is sent before the client is registered.
+  if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
+  cluster.serving.replies.clientConnected();
+  const client = new Client(cluster, options, connectionId, socket, identity, { ...arrival, requestUrl });
+  cluster.registerConnection(connectionId, {
+    endpoint,
+    remoteAddress: remote === undefined ? null : hostAndPort(remote.address, remote.port),
+    connectedAt: cluster.serving.clock.wallTime(),
+    userId,
+    ownId,
+    tags,
+  }, client);
+  if (names.length > 0 || channels !== undefined) client.enter(names);
+  return new ClientEvents(client);
+}
+
+/**
+ * Returns `url` if it has query parameters that must be copied into a redirect URL, and undefined otherwise.
+ * With `ownId`, the parameter `id` does not count, because every redirect URL contains it.
+ */
+function urlToRepeat(url: string, ownId: boolean): string | undefined {
+  return [...new URL(url).searchParams.keys()].some((name) => name !== "id" || !ownId) ? url : undefined;
+}
+
+/**
+ * Returns the channels that `url` names, or undefined if a name is not percent-encoded UTF-8. The URL parser
+ * replaces invalid bytes with U+FFFD, which would turn `caf%E9` and `caf%E8` into the same channel.
+ */
+function channelsIn(url: string): string[] | undefined {
+  const { search, searchParams } = new URL(url);
+  // Checking each parameter is slow, so it is skipped if the whole query can be decoded.
+  const isMalformed = decoded(search) === undefined && search.slice(1).split("&")
+    .some((parameter) => new URLSearchParams(parameter).has("channel") && decoded(parameter) === undefined);
+  return isMalformed ? undefined : distinctNames(searchParams.getAll("channel"));
+}

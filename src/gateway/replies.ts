@@ -1,0 +1,149 @@
+import { encodeReply, type RequestFrame } from "../client_protocol.ts";
+import { type Bytes, hex } from "../lib/bytes.ts";
+import type { Clock } from "../lib/clock.ts";
+import { Deque } from "../lib/collections/deque.ts";
+import { FlotillaError } from "../lib/errors.ts";
+import { NameMap, OrderedNameMap } from "../lib/collections/name_map.ts";
+import { openAccount } from "../load/ledger.ts";
+
+/** How long a reply is remembered, in milliseconds. */
+const REMEMBER_MS = 60_000;
+/** Each reply takes about this much memory in addition to its bytes. */
+const OVERHEAD_BYTES = 512;
+/** A margin for the age that a client reports for a request, because its clock may be coarse. In ms. */
+const AGE_TOLERANCE_MS = 1_000;
+/** The maximum number of clients in `Replies.#retriedOn`. */
+const RETRYING_CLIENTS_MAX = 10_000;
+
+interface Remembered {
+  readonly id: string;
+  readonly at: number;
+  /** Resolves with the frame that contains the reply. Never rejects. */
+  readonly frame: Promise<Bytes>;
+  bytes: number;
+  isAnswered: boolean;
+  /** The retry that waits for `frame`, if there is one. */
+  retry: { readonly connectedAt: number; readonly answer: (frame: Bytes) => void } | undefined;
+}
+
+/**
+ * Remembers the replies to the requests of SDK clients. When a client has lost its connection and repeats a
+ * request, it gets the same reply, and the request is not handled again.
+ */
+export class Replies {
+  readonly #clock: Pick<Clock, "now">;
+  readonly #replies = new NameMap<Remembered>();
+  /** The values of `#replies`, oldest first. */
+  readonly #byAge = new Deque<Remembered>();
+  /** The oldest replies are evicted while this is over its limit. */
+  readonly #account = openAccount("replies");
+  /** If a request arrived after this time, its reply is still in `#replies`. */
+  #completeSince = Infinity;
+  /**
+   * For each client whose retry has arrived before the original request: when the retry's connection opened. The
+   * original may still wait on an older connection, and a busy node may evict the reply in the meantime.
+   */
+  readonly #retriedOn = new OrderedNameMap<number>();
+
+  constructor(clock: Pick<Clock, "now">) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Must be called for each new client. Only the first call matters: before it, a previous process with the
+   * same nodeId may have handled requests that this cache does not know.
+   */
+  clientConnected(): void {
+    this.#completeSince = Math.min(this.#completeSince, this.#clock.now());
+  }
+
+  /**
+   * Returns the reply frame for a request. Calls `answer` for a new request, and uses the cached reply for a
+   * retry. If a retry is too old for the cache, this node cannot tell whether it has already handled the
+   * request, so it replies with the error `node-lost`.
+   *
+   * @param connectedAt when the request's connection opened, in `Clock.now()` milliseconds
+   */
+  to(
+    { sender, number, ageMs }: RequestFrame,
+    connectedAt: number,
+    answer: () => Promise<string | Uint8Array | FlotillaError>,
+  ): Promise<Bytes> {
+    this.#forgetOld();
+    const client = hex(sender);
+    const id = `${client} ${number}`;
+    const known = this.#replies.get(id);
+    if (known !== undefined) return frameForRetry(known, number, connectedAt);
+    // Counts `ageMs` back from the earliest time at which the client can have sent the retry. The arrival time
+    // would be too late, because the network can delay a retry for many seconds.
+    if (ageMs > 0 && connectedAt - ageMs - AGE_TOLERANCE_MS <= this.#completeSince) {
+      return Promise.resolve(lost(number, "the node no longer knows whether it has handled the request"));
+    }
+    if (connectedAt < (this.#retriedOn.get(client) ?? -Infinity)) {
+      return Promise.resolve(lost(number, "the client has a newer connection"));
+    }
+    if (ageMs > 0) this.#recordRetry(client, connectedAt);
+    const frame = answer().then((data) => encodeReply(number, data));
+    const remembered: Remembered = {
+      id,
+      at: this.#clock.now(),
+      frame,
+      bytes: OVERHEAD_BYTES,
+      isAnswered: false,
+      retry: undefined,
+    };
+    this.#replies.set(id, remembered);
+    this.#byAge.pushBack(remembered);
+    this.#account.add(OVERHEAD_BYTES);
+    void frame.then((reply) => {
+      remembered.isAnswered = true;
+      remembered.retry?.answer(reply);
+      remembered.retry = undefined;
+      if (this.#replies.get(id) !== remembered) return;
+      remembered.bytes += reply.byteLength;
+      this.#account.add(reply.byteLength);
+      // Evicts old replies as soon as this reply's size is known. If eviction waited for the next request,
+      // the replies to a burst of requests could fill gigabytes.
+      this.#forgetOld();
+    });
+    return frame;
+  }
+
+  #recordRetry(client: string, connectedAt: number): void {
+    this.#retriedOn.delete(client);
+    this.#retriedOn.set(client, connectedAt);
+    if (this.#retriedOn.size <= RETRYING_CLIENTS_MAX) return;
+    const [oldest] = this.#retriedOn;
+    if (oldest !== undefined) this.#retriedOn.delete(oldest[0]);
+  }
+
+  #forgetOld(): void {
+    const oldest = this.#clock.now() - REMEMBER_MS;
+    for (let first = this.#byAge.front(); first !== undefined; first = this.#byAge.front()) {
+      const { id, at, bytes } = first;
+      if (at > oldest && this.#account.used <= this.#account.bytesMax) return;
+      this.#byAge.popFront();
+      this.#replies.delete(id);
+      this.#account.give(bytes);
+      this.#completeSince = at;
+    }
+  }
+}
+
+/**
+ * Returns the reply frame for a retry. Only the latest retry on the newest connection waits for the reply, because a
+ * client could otherwise fill the node's memory by repeating one slow request. The SDK has given up its older
+ * connections.
+ */
+function frameForRetry(known: Remembered, number: number, connectedAt: number): Promise<Bytes> {
+  const { isAnswered, frame, retry } = known;
+  if (isAnswered) return frame;
+  const replaced = lost(number, "the client has sent the request again");
+  if (retry !== undefined && retry.connectedAt > connectedAt) return Promise.resolve(replaced);
+  retry?.answer(replaced);
+  return new Promise((answer) => known.retry = { connectedAt, answer });
+}
+
+function lost(number: number, why: string): Bytes {
+  return encodeReply(number, new FlotillaError("node-lost", `cannot get a reply: ${why}`));
+}
