@@ -355,7 +355,10 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   ...RAFT_NODE_DEFAULTS,
   witness: undefined,
   logger: consoleLogger,
-  clock: systemClock,
+  // A Worker's timers end with their request. So each node there gets its own clock, and with it its own scheduler.
+  get clock(): Clock {
+    return isServerRuntime() ? systemClock : { ...systemClock };
+  },
   random: systemRandom,
 };
 

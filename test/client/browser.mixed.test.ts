@@ -5,6 +5,7 @@ import { Hono, type HonoApp } from "../../src/runtime/packages/hono.ts";
 import type { ServerBindings } from "../../src/sockets/contract.ts";
 import { openBrowser, type TestBrowser, withoutBrowser } from "../support/browser.ts";
 import { freePort } from "../support/free_port.ts";
+import { serveNode } from "../support/served_node.ts";
 import { until } from "../support/until.ts";
 
 const START_MS_MAX = 60_000;
@@ -89,12 +90,15 @@ describe.skipIf(withoutBrowser)("a page in a browser", () => {
   }, PATIENCE_MS);
 
   test("a web page from another origin cannot connect to a node", async () => {
-    const stranger = await servePage(0, port);
+    // With `dev`, a node admits all pages of this machine.
+    const options = { nodeId: "strict", secret: "a secret of 32 characters or more", raft: false };
+    await using node = await serveNode(options, { authenticate: () => ({}) });
+    const stranger = await servePage(0, node.listener.port);
     ends.push(() => stranger.close());
     const { page } = await browser.open(`${stranger.url}/page`);
     await page.getByText("closed").waitFor();
     expect(await page.getByRole("listitem").allTextContents()).toEqual(["closed 1006"]);
-    expect(near.getConnectionNodeId("page")).toBe(undefined);
+    expect(node.cluster.stats().rejected.origin).toBe(1);
     await page.context().close();
   }, PATIENCE_MS);
 });

@@ -197,7 +197,7 @@ describe("a leaving node", () => {
     // The first batch skips the 1,000 clients that wait for a reply.
     for (let index = 0; index < 1_900; index++) {
       const sink = crowd.connect(a, `client-${index}`);
-      if (index >= 900) void a.cluster.reply(`client-${index}`, sink, reply);
+      if (index >= 900) void a.cluster.serving.reply(`client-${index}`, sink, reply);
     }
     expect((await leave(sim, a)).batches.slice(0, 2)).toMatchObject([{ size: 900 }, { size: 500 }]);
     await sim.stop();
@@ -405,7 +405,7 @@ describe("a leaving node", () => {
     const sink = Object.assign(new FakeSink(a.clock), { envelope: encodeMessage });
     a.cluster.registerConnection("alice", {}, sink);
     const { promise, resolve } = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
-    const replying = a.cluster.reply("alice", sink, promise);
+    const replying = a.cluster.serving.reply("alice", sink, promise);
     const leaving = a.cluster.shutdown({ deadlineMs: 5_000 });
     await sim.clock.advance(2_900);
     expect(sink.received).toEqual([]);
@@ -532,7 +532,7 @@ describe("an SDK client that is not ready when its node leaves", () => {
         node.cluster.unregisterConnection("sending", sending);
       });
       if (state === "waits") {
-        const ask = (): void => void node.cluster.reply("sending", sending, new Promise(() => {}));
+        const ask = (): void => void node.cluster.serving.reply("sending", sending, new Promise(() => {}));
         sim.clock.timer(500, ask);
       }
       await leave(sim, node, deadlineMs);

@@ -25,7 +25,7 @@ for (const name of ["room", "news"]) {
   const answer = api.request(`/channels/${name}`, { headers: { host: "localhost" } });
   const response = await sim.settle(Promise.resolve(answer));
   process.stdout.write(
-    `${name}: ${countIn(list)} for a client, ${countIn(await response.text())} over HTTP\n`,
+    `${name}: ${countIn(list)} for a client, ${countIn(await sim.settle(response.text()))} over HTTP\n`,
   );
 }
 await sim.stop();

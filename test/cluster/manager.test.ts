@@ -244,7 +244,7 @@ describe("a node of the cluster", () => {
     }
     const refusal = new FlotillaError("handler-failed", "a refusal that names a channel".padEnd(200, "."));
     const sent = ["short", "x".repeat(900), refusal].map((data, number) =>
-      node.cluster.reply("alice", sdk, Promise.resolve(encodeReply(number, data)))
+      node.cluster.serving.reply("alice", sdk, Promise.resolve(encodeReply(number, data)))
     );
     await sim.clock.advance(1);
     sdk.bytesPerMs = 1_000;
@@ -268,7 +268,7 @@ describe("a node of the cluster", () => {
     });
     const sdk = node.connectSdk("eve", 0);
     for (let number = 0; number < 2_000; number++) {
-      void node.cluster.reply("eve", sdk, Promise.resolve(encodeReply(number, "")));
+      void node.cluster.serving.reply("eve", sdk, Promise.resolve(encodeReply(number, "")));
       if (number % 10 === 0) await sim.clock.advance(10);
     }
     expect(sdk.closedWith?.code).toBe(4008);
@@ -285,7 +285,7 @@ describe("a node of the cluster", () => {
     // Two of these replies reach the 16 MiB limit of a burst. The third then reaches `outboxBytesMax`.
     const long = "x".repeat(9_000_000);
     for (const [number, data] of [long, long, long, long, "paid"].entries()) {
-      void node.cluster.reply("alice", sink, Promise.resolve(encodeReply(number, data)));
+      void node.cluster.serving.reply("alice", sink, Promise.resolve(encodeReply(number, data)));
       await sim.clock.advance(1);
     }
     sink.bytesPerMs = 100_000;

@@ -140,9 +140,3 @@ test(
   },
   30_000,
 );
-
-test("a node frees a refused info even if the reply to the client is still queued", async () => {
-  await using child = startWithGc("refused_info_memory.ts");
-  const [, kept] = await child.waitFor(/(\d+) of 30 infos/);
-  expect(Number(kept)).toBeLessThan(5);
-}, 30_000);

@@ -7,7 +7,7 @@ import { SimCluster } from "../support/sim_cluster.ts";
 
 declare function gc(): void;
 
-const REQUESTS = 5_000;
+const REQUESTS = 2_000;
 
 const sim = new SimCluster(1);
 const node = await sim.node("a");

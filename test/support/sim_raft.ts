@@ -279,6 +279,8 @@ export class SimRaft extends SimBase {
 
   async stop(): Promise<void> {
     for (const node of this.nodes) await node.stop();
+    // Ends the last turn.
+    await this.clock.advance(0);
   }
 }
 

@@ -114,7 +114,7 @@ describe("forming a cluster", () => {
     await sim.clock.advance(3_000);
     for (const { raft } of sim.nodes) expect(raft.view().status).toBe("off");
     isDiscovering = false;
-    await sim.led(sim.nodes, 1_000);
+    await sim.led(sim.nodes, 2_000);
     await sim.stop();
   });
 

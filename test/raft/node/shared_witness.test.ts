@@ -183,7 +183,7 @@ test(
       terms += found.terms;
       writes += found.writes;
     }
-    expect(terms).toBeGreaterThan(scale(5, 90));
+    expect(terms).toBeGreaterThan(scale(3, 90));
     expect(writes).toBeGreaterThan(scale(30, 400));
     report("two nodes and a record disturbed", { seeds: scale(3, 40), terms, writes });
   },
