@@ -1,6 +1,7 @@
 /**
  * `npm run check` checks types, lint, formatting, whether JSR accepts the package, and the project's own
- * rules for imports and source files. `npm run format` formats the files instead.
+ * rules for imports and source files, and that the reference pages are current. `npm run format` formats the files
+ * and writes these pages instead.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -25,6 +26,8 @@ const DOCUMENTS = [
 
 const RULES = ["./test/house/imports.test.ts", "./test/house/source.test.ts"];
 
+const REFERENCE = "scripts/reference/main.mjs";
+
 const existing = (names) => names.filter((name) => existsSync(join(root, name)));
 
 function step(name, command, args) {
@@ -41,13 +44,15 @@ await run(() => {
   install();
   const deno = tool("deno");
   if (process.argv.includes("--format")) {
-    return step("format", deno, ["fmt", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]).isGood ? 0 : 1;
+    const formatted = step("format", deno, ["fmt", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]);
+    return step("reference", tool("node"), [REFERENCE]).isGood && formatted.isGood ? 0 : 1;
   }
   const done = [
     step("types", tool("tsc"), []),
     step("lint", deno, ["lint", "--quiet", ...existing(PLACES)]),
     step("format", deno, ["fmt", "--check", "--quiet", ...existing([...PLACES, ...DOCUMENTS])]),
     step("publishing", deno, ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
+    step("reference", tool("node"), [REFERENCE, "--check"]),
     step("rules", tool("bun"), ["test", `--timeout=${TEST_TIMEOUT_MS}`, ...RULES]),
   ];
   const failed = done.filter(({ isGood }) => !isGood).map(({ name }) => name);

@@ -1,0 +1,150 @@
+/** The table of all limits that a user can meet. It has no numbers of its own: each comes from the code. */
+import { resolveOptions } from "../../src/cluster/options.ts";
+import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
+import { ACCOUNTS } from "../../src/load/ledger.ts";
+import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
+import { resolveLimits } from "../../src/server/limits.ts";
+import { bytes, constant, count, numberAt, percent, table, time } from "./code.mjs";
+
+const cluster = resolveOptions({ nodeId: "a" }), server = resolveLimits();
+const ownChannels = constant("OWN_CHANNELS");
+
+/** The two parts of the default of `nodeSubscriptionsMax`. */
+export const SUBSCRIPTIONS_DEFAULT = [
+  `one for each ${bytes(numberAt(/nodeSubscriptionsMax: .* \/ ([\d_]+)\)/))}`,
+  `at most ${count(numberAt(/nodeSubscriptionsMax: Math.*, ([\d_]+)\),/))}`,
+];
+
+/** By heading. A row has the limit's name, its default with the unit, and what happens beyond it. */
+// deno-fmt-ignore
+export const LIMITS = {
+  "Clients": [
+    ["`limits.connections`", "on Linux, most of the free file descriptors; see [Runtimes](runtimes.md)", "status 503"],
+    ["`limits.connectionsPerAddress`", count(server.connectionsPerAddress), "status 429"],
+    ["`limits.newConnectionsPerSecond`", `${count(server.newConnectionsPerSecond)} for each address`, "status 429"],
+    ["`limits.messagesPerSecond`", `${count(server.messagesPerSecond)} for each client`, "the node reads later"],
+    ["`limits.bytesPerSecond`", `${bytes(server.bytesPerSecond)} for each client`, "the node reads later"],
+    ["`limits.messageBytes`", bytes(server.messageBytes), "closed with 1009"],
+    ["unhandled messages of a client", bytes(constant("UNHANDLED_BYTES_MAX")), "the node reads later"],
+    ["`heartbeatTimeoutMs`", time(constant("HEARTBEAT_TIMEOUT_MS_DEFAULT")), "the silent connection is dropped"],
+    ["reading the last messages after a close", time(constant("CLOSE_TIMEOUT_MS", "server_socket.ts")), "the client sees 1006"],
+    ["a call of `authenticate` or `authorize`", time(constant("DECISION_MS_MAX")), "the client is refused"],
+    ["a `connectionId` or `userId`", bytes(constant("CONNECTION_ID_BYTES_MAX")), "the client is refused"],
+    ["the `tags` of an identity", `${count(constant("TAGS_CHARS_MAX"))} characters`, "the client is refused"],
+    ["URL parameters other than `channel`", count(constant("URL_PARAMETERS_MAX")), "the client is refused"],
+    ["URL and headers", "the runtime's limit", "status 431; list many channels in the identity instead"],
+    ["renewed credentials", `${bytes(constant("RENEWAL_BYTES_MAX"))}, ${count(constant("RENEWAL_PARAMETERS_MAX"))} parameters`, "no renewal; the SDK reconnects"],
+  ],
+  "Messages and requests": [
+    ["`messageBytesMax`", bytes(cluster.messageBytesMax), "`too-large`"],
+    ["`deliveryTimeoutMs`", time(cluster.deliveryTimeoutMs), "`timeout`; a publication is dropped"],
+    ["`outboxBytesMax`", bytes(cluster.outboxBytesMax), "a burst begins; after it, `slowConsumer` applies"],
+    ["a burst to one client", `${time(constant("SLOW_MS", "client_memory.ts"))} or ${bytes(constant("BURST_BYTES_MAX"))}`, "the burst ends"],
+    ["each queue for another node, and that of publications", bytes(ROUTER_DEFAULTS.waitingBytesMax), "`backpressure`, or `unknown`"],
+    ["unanswered publications to a node", count(constant("UNANSWERED_MAX", "publisher.ts")), "`publish` reports `unknown` without waiting"],
+    ["unanswered requests to a node", count(constant("UNANSWERED_MAX", "node_requests.ts")), "`backpressure`"],
+    ["the topic of a node request", bytes(constant("TOPIC_BYTES_MAX")), "`invalid-option`"],
+    ["a `messageId`", bytes(constant("MESSAGE_ID_BYTES_MAX")), "`invalid-option`"],
+    ["remembered message ids", `${count(ROUTER_DEFAULTS.rememberedMessagesMax)}, for ${time(ROUTER_DEFAULTS.rememberMs)}`, "a retry is delivered again"],
+    ["remembered replies to clients", time(constant("REMEMBER_MS")), "a repeated request gets `node-lost`"],
+    ["a close reason", bytes(constant("CLOSE_REASON_BYTES_MAX")), "`invalid-option`"],
+  ],
+  "Channels": [
+    ["the name of a channel", bytes(constant("CHANNEL_BYTES_MAX")), "`invalid-option`"],
+    ["an `info`, as JSON", bytes(constant("INFO_BYTES_MAX")), "`too-large`"],
+    ["`connectionChannelsMax`", count(cluster.connectionChannelsMax), "`backpressure`; a new client is refused"],
+    ["`nodeSubscriptionsMax`", SUBSCRIPTIONS_DEFAULT.join(" of memory, "), `a client with ${ownChannels} channels gets \`handler-failed\``],
+    ["a client's subscriptions that wait for nodes", `\`connectionChannelsMax\` + ${count(constant("SURPLUS_WAITS_MAX"))}`, "`handler-failed`"],
+    ["calls of `add()` that wait for nodes", `one for each subscription + ${count(constant("SURPLUS_ADDS_MAX"))}`, "`backpressure`"],
+    ["a member list for a client", bytes(constant("LIST_BYTES_MAX")), "`too-large`"],
+    ["members in waiting `members()` calls of a node", count(constant("WAITING_MEMBERS_MAX")), "`backpressure`"],
+    ["presence events that a client lags behind", bytes(constant("LAG_BYTES_MAX")), "it skips them, and gets `subscribed`"],
+    ["cached permissions of a client", count(constant("RIGHTS_MAX")), "`authorize` is asked again"],
+    ["`leaveDelayMs`", time(constant("LEAVE_DELAY_MS_DEFAULT")), "the disconnected member leaves"],
+  ],
+  "Streams": [
+    ["`chunkSize`", `${bytes(cluster.chunkSize)}; at most ${bytes(constant("CHUNK_BYTES_MAX"))}`, "the next chunk begins"],
+    ["`streamWindowBytes`", bytes(cluster.streamWindowBytes), "the source is not read"],
+    ["`connectionStreamBytesMax`", bytes(cluster.connectionStreamBytesMax), "`backpressure`"],
+    ["`metadata`, as JSON", bytes(constant("METADATA_BYTES_MAX")), "`invalid-option`"],
+    ["`idleTimeoutMs`", time(constant("IDLE_TIMEOUT_MS_DEFAULT")), "`timeout`"],
+    ["`stallTimeoutMs`", `${time(constant("STALL_TIMEOUT_MS_DEFAULT"))}; ${time(constant("STALL_TIMEOUT_MS_OF_MANY_DEFAULT"))} with several clients`, "`timeout` for that client"],
+  ],
+  "The SDK": [
+    ["`connectTimeoutMs`", time(CONNECT_DEFAULTS.connectTimeoutMs), "the attempt fails"],
+    ["`queueBytesMax`", bytes(CONNECT_DEFAULTS.queueBytesMax), "`send()` returns false"],
+    ["`timeoutMs` of a request", time(constant("TIMEOUT_MS_DEFAULT")), "`timeout`"],
+    ["pending requests", count(constant("REQUESTS_MAX", "client/requests.ts")), "`backpressure`"],
+  ],
+  "Nodes and the shared state": [
+    ["a `nodeId`", bytes(constant("NODE_ID_BYTES_MAX")), "`invalid-option`"],
+    ["entries of `nodes`", count(constant("LISTED_NODES_MAX") - 1), "`invalid-option`"],
+    ["`peerTimeoutMs`", time(cluster.peerTimeoutMs), "the silent node is declared down"],
+    ["a new node's search for the others", time(constant("JOIN_MS_MAX")), "it goes on without them"],
+    ["`deadlineMs`", time(constant("DEADLINE_MS_DEFAULT")), "the remaining clients are redirected at once"],
+    ["members of the shared state", count(constant("MEMBERS_MAX")), "further nodes take no part"],
+    ["a key, or the name of a lease", bytes(Math.min(constant("KEY_BYTES_MAX"), constant("LEASE_NAME_BYTES_MAX"))), "the call rejects"],
+    ["a value", bytes(constant("VALUE_BYTES_MAX")), "`too-large`"],
+    ["the whole state", bytes(constant("STATE_BYTES_MAX")), "`too-large`"],
+    ["leases", count(constant("LEASES_MAX")), "`too-large`"],
+    ["changes kept for `watch`", `${count(constant("HISTORY_CHANGES_MAX"))} or ${bytes(constant("HISTORY_BYTES_MAX"))}`, "`compacted`"],
+    ["pending calls of a node", `${count(constant("RESULTS_PER_SESSION_MAX"))} writes, ${count(constant("READS_MAX"))} reads`, "`backpressure`"],
+    ["`proposalTimeoutMs`", time(cluster.proposalTimeoutMs), "`timeout` or `no-leader`"],
+  ],
+  "HTTP": [
+    ["headers of a request", count(constant("HEADERS_MAX")), "status 431"],
+    ["the header `Host`", `${count(constant("HOST_LENGTH_MAX"))} characters`, "status 400"],
+    ["segments of a path", count(constant("SEGMENTS_MAX")), "status 400"],
+    ["pipelined requests", count(constant("PIPELINED_MAX")), "the connection may close"],
+    ["a pause in a body", time(constant("BODY_PAUSE_MS_MAX")), "status 408"],
+    ["`connectionIds` of a request", count(constant("CONNECTION_IDS_MAX")), "status 400"],
+    ["`limit` of a page", count(Math.min(constant("PAGE_CHANNELS_MAX"), constant("PAGE_CONNECTIONS_MAX", "connections.ts"))), "status 400"],
+    ["a pause in reading a member list", time(constant("STALL_MS")), "the answer is cut off"],
+  ],
+  "Socket.IO": [
+    ["one event, or one node's answer to `fetchSockets`", `${bytes(constant("SOCKETS_BYTES_MAX"))}; grows with \`messageBytesMax\``, "it does not reach other servers"],
+    ["events that wait for one server", `${bytes(ROUTER_DEFAULTS.waitingBytesMax)} or ${time(constant("DELIVERY_MS"))}`, "dropped for that server"],
+    ["events that wait for all servers", bytes(constant("UNANSWERED_BYTES_MAX")), "dropped for all"],
+    ["received events that wait", bytes(constant("BACKLOG_BYTES_MAX")), "dropped"],
+    ["acknowledgements that wait for one server", bytes(constant("WAITING_BYTES_MAX", "acknowledgements.ts")), "dropped; their calls time out"],
+    ["waiting for the answers of servers", time(constant("ANSWER_MS")), "the call fails, or omits that server"],
+    ["nesting of `auth` and acknowledgements", `${count(constant("CLIENT_DEPTH_MAX"))} levels`, "the value does not reach other servers"],
+  ],
+  "Time": [
+    ["long work in one turn", time(constant("TURN_MS")), "the rest waits for later turns"],
+    ["a client's channel requests", `${percent(constant("SHARE", "time_share.ts"))} of a core, after ${time(constant("BURST_MS", "time_share.ts"))} at once`, "they wait"],
+    ["log lines with the same message", `${count(constant("LINES_MAX"))} in ${time(constant("PERIOD_MS"))}`, "they are only counted"],
+  ],
+};
+
+/** The share of the memory that all accounts of the ledger may hold together. */
+export const LEDGER_SHARE = Object.values(ACCOUNTS).reduce((sum, { part }) => sum + 1 / part, 0);
+
+export function limitsPage() {
+  const accounts = Object.entries(ACCOUNTS).map(([name, { part, bytesMax, holds, beyond }]) => [
+    `\`${name}\``,
+    holds,
+    `1/${part}, ${bytes(bytesMax)}`,
+    beyond,
+  ]);
+  return `# Limits
+
+You can change the limits that are named after an [option](options.md); the others are fixed. The options
+in \`limits\` belong to \`serve\`, and \`false\` switches them off, except for \`messageBytes\`. [Overload](overload.md)
+explains how the limits work together.
+
+${
+    Object.entries(LIMITS).map(([heading, rows]) =>
+      `## ${heading}\n\n${table(["limit", "default", "beyond it"], rows)}`
+    ).join("\n\n")
+  }
+
+## Memory
+
+These are the accounts of \`stats().memory\`. Each default is a share of the memory that the process may use, up to a
+maximum. \`limits.unhandledBytes\`, \`limits.backlogBytes\` and \`limits.unfinishedBytes\` set the accounts with these
+names. \`clientBytesMax\` is the sum of \`outboxes\` and \`streams\`, and the accounts of channels scale with it.
+
+${table(["account", "holds", "share, maximum", "beyond it"], accounts)}
+`;
+}

@@ -1,0 +1,26 @@
+/**
+ * Writes docs/options.md and docs/limits.md, and checks the numbers that other pages quote. `npm run format` runs this
+ * script. `npm run check` runs it with `--check`, which fails for a stale page instead of writing it.
+ */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { exists, textOf } from "../../test/support/source.ts";
+import { root } from "../install.mjs";
+import { limitsPage } from "./limits.mjs";
+import { optionsPage } from "./options.mjs";
+import { wrongQuotes } from "./quotes.mjs";
+
+const HEADER =
+  "<!-- deno-fmt-ignore-file -->\n<!-- `npm run format` writes this page: see scripts/reference. -->\n\n";
+
+const problems = [];
+const pages = { "docs/options.md": optionsPage(problems), "docs/limits.md": limitsPage() };
+for (const [file, page] of Object.entries(pages)) {
+  if (exists(file) && textOf(file) === HEADER + page) continue;
+  if (process.argv.includes("--check")) problems.push(`${file} is stale: run npm run format`);
+  else writeFileSync(join(root, file), HEADER + page);
+}
+problems.push(...wrongQuotes());
+for (const problem of problems) process.stderr.write(`${problem}\n`);
+process.exitCode = problems.length === 0 ? 0 : 1;

@@ -1,0 +1,73 @@
+/** Checks the numbers and codes that the written pages quote from the code and from the benchmarks. */
+import { CLOSE } from "../../src/lib/close_codes.ts";
+import { filesUnder, textOf } from "../../test/support/source.ts";
+import { beginsWith, bytes, constant, percent, time } from "./code.mjs";
+import { LEDGER_SHARE, LIMITS } from "./limits.mjs";
+
+/** Texts that a page must contain. A default in the form "`peerTimeoutMs` (5 s)" is checked without a row here. */
+const QUOTES = [
+  ["README.md", `It holds ${bytes(constant("STATE_BYTES_MAX"))}`],
+  ["docs/deploying.md", `leadership may take ${time(constant("LEAVE_MS"))}`],
+  ["docs/overload.md", `${time(constant("TURN_MS"))} of each turn`],
+  ["docs/overload.md", `${percent(constant("SHARE", "time_share.ts"))} of a core`],
+  ["docs/overload.md", `${percent(LEDGER_SHARE)} of its memory`],
+  ["docs/runtimes.md", `assumes ${bytes(constant("ASSUMED_BYTES"))}`],
+  ["docs/runtimes.md", `buffers for ${time(constant("LINGER_MS", "bun_lingering.ts"))}`],
+  ["docs/runtimes.md", `Wait ${time(constant("CLOSE_TIMEOUT_MS", "server_socket.ts"))} more`],
+  ["docs/runtimes.md", `at least ${bytes(constant("PACKET_BYTES_MAX", "transport.ts"))}`],
+  ["docs/servers.md", `at least ${time(constant("NEARLY_EXPIRED_MS"))} before`],
+  ["docs/state.md", `Up to ${constant("VOTERS_MAX")} nodes vote`],
+  ["docs/streams.md", `${time(constant("FILL_MS"))} after its first byte`],
+  ...Object.values(CLOSE).filter((code) => code !== CLOSE.peerRefused).map((
+    code,
+  ) => ["docs/outcomes.md", `| ${code} |`]),
+  ...["src/lib/errors.ts", "src/lib/outcome.ts"].flatMap((
+    file,
+  ) => [...textOf(file).matchAll(/^ +\| "([\w-]+)"/gm)])
+    .map(([, code]) => ["docs/outcomes.md", `| \`${code}\` |`]),
+];
+
+const unwrapped = (file) => textOf(file).replace(/\s+/g, " ");
+
+export function wrongQuotes() {
+  const missing = QUOTES.filter(([file, text]) => !unwrapped(file).includes(text));
+  return [
+    ...missing.map(([file, text]) => `${file} must contain "${text}"`),
+    ...wrongDefaults(),
+    ...wrongFigures(),
+  ];
+}
+
+function* wrongDefaults() {
+  const defaults = new Map(Object.values(LIMITS).flat());
+  for (const file of filesUnder(["README.md", "SECURITY.md", "docs"], [".md"])) {
+    for (const [quote, name, value] of unwrapped(file).matchAll(/(`[\w.]+`) \((\d[^)]*)\)/g)) {
+      const actual = defaults.get(name) ?? "not in the table of limits";
+      if (!beginsWith(actual, value)) yield `${file} says ${quote}, but the default is ${actual}`;
+    }
+  }
+}
+
+/** The tables of bench/RESULTS.md quote the reports of the benchmarks, and the README quotes these tables. */
+function* wrongFigures() {
+  const results = textOf("bench/RESULTS.md");
+  for (const section of results.split("\n## ").slice(1)) {
+    const report = /\]\((results\/\w+\.md)\)/.exec(section)?.[1];
+    if (report === undefined) yield `bench/RESULTS.md links to no report in "${section.split("\n")[0]}"`;
+    else yield* unknownFigures("bench/RESULTS.md", section, `bench/${report}`);
+  }
+  const speed = textOf("README.md").split("\n## ").find((section) => section.startsWith("Speed"));
+  yield* unknownFigures("README.md", speed, "bench/RESULTS.md");
+}
+
+/** Reports the numbers in the tables of `section`, after the first column, that the file `source` lacks. */
+function* unknownFigures(file, section, source) {
+  const numbersIn = (text) =>
+    (text.match(/\d+(,\d{3})*(\.\d+)?/g) ?? []).map((number) => number.replaceAll(",", ""));
+  const known = new Set(numbersIn(textOf(source)));
+  for (const [, cells] of section.matchAll(/^\|[^|]*\|(.*)$/gm)) {
+    for (const number of numbersIn(cells)) {
+      if (!known.has(number)) yield `${file} has ${number}, but ${source} does not`;
+    }
+  }
+}
