@@ -3,7 +3,7 @@ import { resolveOptions } from "../../src/cluster/options.ts";
 import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
 import { ACCOUNTS } from "../../src/load/ledger.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
-import { resolveLimits } from "../../src/server/limits.ts";
+import { resolveLimits } from "../../src/sockets/limits.ts";
 import { bytes, constant, count, numberAt, percent, table, time } from "./code.mjs";
 
 const cluster = resolveOptions({ nodeId: "a" }), server = resolveLimits();

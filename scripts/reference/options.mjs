@@ -3,7 +3,7 @@ import { API, SymbolFlags } from "typescript/unstable/sync";
 import { CONNECT_DEFAULTS } from "../../src/client/contract.ts";
 import { resolveOptions } from "../../src/cluster/options.ts";
 import { ACCOUNTS } from "../../src/load/ledger.ts";
-import { resolveLimits } from "../../src/server/limits.ts";
+import { resolveLimits } from "../../src/sockets/limits.ts";
 import { root } from "../install.mjs";
 import { beginsWith, bytes, constant, count, table } from "./code.mjs";
 import { SUBSCRIPTIONS_DEFAULT } from "./limits.mjs";

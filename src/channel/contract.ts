@@ -54,8 +54,8 @@ export interface ChannelPublishOptions extends PublishOptions {
 
 export interface MemberOptions {
   /**
-   * Member metadata that is visible to others, for example `{ name: "Ann" }`: a JSON value of at most 1 KiB,
-   * nested at most 32 levels deep. Default null.
+   * Member metadata that is visible to others, for example `{ name: "Ann" }`: a JSON value of at most 1 KiB.
+   * Default null.
    */
   readonly info?: unknown;
 }
@@ -143,7 +143,7 @@ export interface Channel {
    * Other nodes learn of the listener after a short delay, usually a few milliseconds. The listener may miss
    * messages that they publish before then.
    *
-   * If listeners run for 100 ms in one turn of the event loop, the node queues further messages for later turns. The
+   * If a turn of the event loop has used up its time, the node queues further messages for later turns. The
    * listener misses a message if the queue is full, or if the message times out in the queue. `publish` then
    * reports `unknown`.
    *

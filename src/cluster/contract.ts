@@ -351,9 +351,9 @@ export interface Cluster {
    * A node that has got `unsupported` for this name learns of the new handler after a short delay, usually a few
    * milliseconds. Until then, its requests still fail with `unsupported`.
    *
-   * If handlers run for 100 ms in one turn of the event loop, the node queues further requests for later turns,
+   * If a turn of the event loop has used up its time, the node queues further requests for later turns,
    * including its own. A queued request is dropped if it times out, or if the calling node leaves or is declared down.
-   * Each calling node may queue 32 MiB, and less if others have long queues too. Further requests fail with
+   * Each calling node may fill up to half of the account `node-requests` (docs/limits.md). Further requests fail with
    * `backpressure`. A request counts as its length plus 1 KiB. The oldest request runs first, so if requests keep
    * arriving faster than the handlers can answer, nearly all of them time out. A request that a handler sends
    * to its own node before its first `await` is always queued.

@@ -231,8 +231,9 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
   /**
    * While this node has this many channel subscriptions, each client can subscribe to only 16 channels. This
    * keeps clients from filling the node's memory. `add()` and the channels from `authenticate` are never refused
-   * because of this limit. A subscription counts once for each 256 characters of its `info`. Disconnected members can
-   * count, too: see SECURITY.md. Default: one for each 32 KB of the memory that the process may use, at most 200,000.
+   * because of this limit. A subscription counts once for each 256 characters of its `info`. Disconnected members count
+   * once there are more of them than this limit.
+   * Default: one for each 32 KB of the memory that the process may use, at most 200,000.
    */
   readonly nodeSubscriptionsMax?: number | undefined;
   /** Whether this node takes part in leader elections and holds the replicated state. Default true. */

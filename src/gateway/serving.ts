@@ -206,8 +206,6 @@ export interface RouteOptions {
    * false. `{ info }` allows any action, like true. For `subscribe`, other clients see it as the member's info.
    * The client is refused if the function returns anything else, throws, or takes more than 10 s.
    *
-   * Identify the client only by `identity`. An `AsyncLocalStorage` may hold another client's context here.
-   *
    * The server caches granted permissions until the client renews its credentials, or until
    * `channel.remove()` removes the client from the channel. After a renewal, the client's subscriptions are
    * checked again. If the function then throws or times out, the connection closes with 1011, and the SDK
@@ -218,7 +216,7 @@ export interface RouteOptions {
    * first outdated one, the request fails as if the function had timed out. This can happen if the function takes
    * several seconds, because a client renews its credentials repeatedly before they expire.
    *
-   * If the function runs for 100 ms in one turn of the event loop, further calls wait for later turns, and the
+   * If a turn of the event loop or the client has used up its time, further calls wait for later turns, and the
    * clients take turns. The wait does not count towards the 10 s. The server cannot spread the work after an `await`.
    *
    * Default: clients may do nothing in channels, unless the cluster has the option `dev`.
