@@ -193,7 +193,7 @@ const microtaskCorks = new Corks(queueMicrotask);
  *
  * Bun makes a system call for each message. To save calls, this class sends only the first message of an
  * event loop turn immediately, and sends the rest as one batch at the end of the turn. After a batch of two
- * or more messages, the first message of the next turn is batched too.
+ * or more messages, the first message of the next turn is batched too, and so it is in a busy turn.
  */
 class BunSocket implements RawSocket {
   readonly owner: ServerSocket;
@@ -236,7 +236,7 @@ class BunSocket implements RawSocket {
       throw new FlotillaError("backpressure", "the send buffers of closed sockets fill the memory");
     }
     const turn = this.#corks.turn();
-    if (this.#held === undefined && this.#turn !== turn) {
+    if (this.#held === undefined && this.#turn !== turn && this.#corks.allowsSingleWrite()) {
       this.#turn = turn;
       this.#ws.send(data);
       return true;

@@ -7,6 +7,9 @@ import { Scheduler } from "../load/scheduler.ts";
  */
 export const BATCH_BYTES_MAX = 131_072;
 
+/** After this many single writes, a turn counts as busy. Its sockets will probably get further messages. */
+const SINGLE_WRITES_MAX = 32;
+
 /** A socket that buffers outgoing messages until the current turn of the event loop ends. */
 export interface Corked {
   /** Sends the messages that were held back. */
@@ -17,6 +20,7 @@ export interface Corked {
 export class Corks {
   #corked: Corked[] = [];
   #turn = 0;
+  #singleWrites = 0;
   #isEnding = false;
   readonly #atEnd: (end: () => void) => void;
 
@@ -29,6 +33,11 @@ export class Corks {
   turn(): number {
     this.#endLater();
     return this.#turn;
+  }
+
+  /** Whether a socket may write its first message of this turn at once. */
+  allowsSingleWrite(): boolean {
+    return this.#singleWrites++ < SINGLE_WRITES_MAX;
   }
 
   /** Calls `uncork()` of the socket at the end of the turn. */
@@ -48,6 +57,7 @@ export class Corks {
     this.#corked = [];
     this.#isEnding = false;
     this.#turn++;
+    this.#singleWrites = 0;
     for (const each of corked) each.uncork();
   };
 }
