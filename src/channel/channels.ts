@@ -9,12 +9,8 @@ import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { ByteBudget } from "../lib/byte_budget.ts";
 import type { Clock } from "../lib/clock.ts";
-import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
-import type { Unsubscribe } from "../lib/events.ts";
-import { isConnectionId } from "../lib/ids.ts";
-import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
 import type { Logger } from "../lib/logger.ts";
-import { checkObject } from "../lib/option_rules.ts";
 import type { Random } from "../lib/random.ts";
 import type { Links } from "../link/contract.ts";
 import { CHANNEL_LISTS_PORT } from "../link/ports.ts";
@@ -22,24 +18,16 @@ import { type AccountName, defaultBytes, openAccount } from "../load/ledger.ts";
 import { type Job, Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
 import type { Joined, Published, PublishOptions, RouterOptions } from "../router/contract.ts";
-import { type Address, EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
+import { EVERYONE, Publisher, type Sender } from "../router/publisher.ts";
 import { Audiences, channelAudience, type ChannelPresence, isChannel, userAudience } from "./audiences.ts";
 import { ChannelList, type ChannelQuery, type ListedChannel } from "./channel_list.ts";
 import { ChannelRequests } from "./channel_requests.ts";
-import {
-  type Channel,
-  type ChannelPublishOptions,
-  type ChannelsOptions,
-  checkChannelName,
-  type Member,
-  type MemberOptions,
-  type User,
-} from "./contract.ts";
+import { type ChannelPublishOptions, type ChannelsOptions, checkChannelName } from "./contract.ts";
 import { Feeds } from "./feeds.ts";
-import { infoOf } from "./member_info.ts";
+import { Handles } from "./handles.ts";
 import { MemberLists } from "./member_lists.ts";
 import { MemberQueries, type PageQuery } from "./member_queries.ts";
-import { type MessageListener, MessageListeners } from "./message_listeners.ts";
+import { MessageListeners } from "./message_listeners.ts";
 import { MissedFrames } from "./missed_frames.ts";
 import { noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
 import { PresenceListeners } from "./presence_listeners.ts";
@@ -96,6 +84,7 @@ export class Channels {
   /** Limits the memory for the answers of `authorize` that this node caches for all its clients. */
   readonly rightsBudget: ByteBudget;
   readonly recentCloses: RecentCloses = new RecentCloses();
+  readonly handles: Handles;
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
@@ -107,8 +96,6 @@ export class Channels {
    */
   readonly #listRequests: ChannelRequests;
   readonly #userCloser: UserCloser;
-  readonly #messageListeners: MessageListeners;
-  readonly #presenceListeners: PresenceListeners;
   readonly #missedFrames: MissedFrames;
   readonly #feeds: Feeds;
   readonly #memberLists: MemberLists;
@@ -131,14 +118,13 @@ export class Channels {
     this.rightsBudget = account("rights");
     this.#missedFrames = new MissedFrames(clock, () => this.#subscribedSdkClients());
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
-    this.#messageListeners = new MessageListeners(this.#audiences, logger);
-    this.#presenceListeners = new PresenceListeners(logger);
+    const messageListeners = new MessageListeners(this.#audiences, logger);
     this.#feeds = new Feeds(this.#scheduler, memory, bytesOf("presence"));
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
         audience === EVERYONE ? directory.localConnections() : this.#audiences.of(audience),
-      listenerCall: (audience, data, head) => this.#messageListeners.callFor(audience, data, head),
+      listenerCall: (audience, data, head) => messageListeners.callFor(audience, data, head),
       memory,
       clock,
       options,
@@ -156,6 +142,18 @@ export class Channels {
     const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
     this.#memberLists = new MemberLists(context, this.#audiences, queries, this.#feeds, account("lists"));
     this.#channelList = new ChannelList(context, this.#audiences, this.#listRequests);
+    this.handles = new Handles({
+      options,
+      scheduler: this.#scheduler,
+      audiences: this.#audiences,
+      publisher: this.#publisher,
+      ownerRequests: this.#ownerRequests,
+      userCloser: this.#userCloser,
+      memberLists: this.#memberLists,
+      messageListeners,
+      presenceListeners: new PresenceListeners(logger),
+      presenceOf: (name) => this.#presenceOf(name),
+    });
   }
 
   start(): void {
@@ -214,73 +212,17 @@ export class Channels {
     return await this.#publisher.publish({ audience: EVERYONE }, data, nodesOf, options);
   }
 
-  /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes. */
-  async publish(
+  /** See `Handles.publish`. */
+  publish(
     name: string,
     data: string | Uint8Array,
-    options: ChannelPublishOptions = {},
+    options?: ChannelPublishOptions,
     sender?: Sender,
   ): Promise<Published> {
-    checkChannelName(name);
-    return await this.#publish({ audience: channelAudience(name), channel: name, sender }, data, options);
-  }
-
-  async #publish(
-    address: Address,
-    data: string | Uint8Array,
-    options: ChannelPublishOptions,
-  ): Promise<Published> {
-    checkObject(options);
-    const { except, ...rest } = options;
-    if (except !== undefined && !isConnectionId(except)) {
-      throw new FlotillaError(
-        "invalid-option",
-        `cannot publish: except must be a connectionId, not ${shown(except)}`,
-      );
-    }
-    // A peer that is behind may have new subscribers. It gets no copy, because its link is already congested.
-    let behind = 0;
-    const nodesOf = (): string[] => {
-      const nodeIds = this.#audiences.nodesOf(address.audience);
-      behind = this.#audiences.countBehind(nodeIds);
-      return nodeIds;
-    };
-    const { connections, unknown } = await this.#publisher.publish(
-      { ...address, except },
-      data,
-      nodesOf,
-      rest,
-    );
-    return { connections, unknown: unknown + behind };
+    return this.handles.publish(name, data, options, sender);
   }
 
   // --- For servers ---
-
-  channel(name: string): Channel {
-    checkChannelName(name);
-    return {
-      name,
-      publish: (data, options) => this.publish(name, data, options),
-      add: (connectionId, options) => this.#scheduler.after(this.#add(name, connectionId, options)),
-      remove: (connectionId) => this.#scheduler.after(this.#remove(name, connectionId)),
-      members: () => this.#memberLists.ofChannel(name),
-      on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
-    };
-  }
-
-  user(userId: string): User {
-    if (!isConnectionId(userId)) {
-      throw new FlotillaError("invalid-option", `cannot use user ${shown(userId)}: it is not a valid userId`);
-    }
-    const audience = userAudience(userId);
-    return {
-      userId,
-      publish: (data, options = {}) => this.#publish({ audience }, data, options),
-      connections: () => this.#memberLists.ofUser(userId),
-      close: (code = 1000, reason = "") =>
-        this.#scheduler.after(this.#userCloser.close({ userId, code, reason })),
-    };
-  }
 
   /** See `MemberLists.forHttp`. */
   membersForHttp(name: string, before: string, after: string): Promise<ReadableStream<Uint8Array>> {
@@ -475,27 +417,7 @@ export class Channels {
     }
   }
 
-  // --- Connections of any node ---
-
-  async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
-    const { deliveryTimeoutMs, peerTimeoutMs } = this.#context.options;
-    // The connection's node replies only after all nodes have confirmed the subscription. An unresponsive
-    // node can delay the reply by up to `peerTimeoutMs`. If only the packets to that node are lost, the delay doubles:
-    // the node keeps sending pings until its own timeout.
-    const timeoutMs = Math.min(2 * peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
-    await this.#ownerRequests.call(connectionId, "add", { connectionId, name, info: infoOf(options) }, {
-      timeoutMs,
-    });
-  }
-
-  async #remove(name: string, connectionId: string): Promise<boolean> {
-    try {
-      return await this.#ownerRequests.call(connectionId, "remove", { connectionId, name }) === true;
-    } catch (thrown) {
-      if (hasCode(thrown, "not-found")) return false;
-      throw thrown;
-    }
-  }
+  // --- Requests of other nodes ---
 
   /** Does not await, because a suspended call would keep a closed connection in memory. */
   #addHere(
@@ -516,20 +438,6 @@ export class Channels {
     const outbox = this.#context.directory.localConnection(connectionId)?.outbox;
     if (outbox === undefined) throw noConnection(connectionId);
     return this.#removeAndNotify(outbox, name, "application");
-  }
-
-  // --- Listeners of this process ---
-
-  #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
-    if (event === "join" || event === "leave") {
-      const call = listener as unknown as (member: Member) => void;
-      return this.#presenceListeners.on(name, this.#presenceOf(name), event, call);
-    }
-    if (event !== "message") {
-      const rule = 'the events are "message", "join" and "leave"';
-      throw new FlotillaError("invalid-option", `cannot listen to ${shown(event)}: ${rule}`);
-    }
-    return this.#messageListeners.on(channelAudience(name), listener as MessageListener);
   }
 
   /** Throws `unsupported` unless the channel has `presence` enabled. */

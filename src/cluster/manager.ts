@@ -313,8 +313,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   // --- Channels and users ---
 
-  readonly channel: Cluster["channel"] = (name) => this.#channels.channel(name);
-  readonly user: Cluster["user"] = (userId) => this.#channels.user(userId);
+  readonly channel: Cluster["channel"] = (name) => this.#channels.handles.channel(name);
+  readonly user: Cluster["user"] = (userId) => this.#channels.handles.user(userId);
 
   // --- Requests between nodes ---
 

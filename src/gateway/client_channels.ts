@@ -1,15 +1,16 @@
 import { checkChannelName } from "../channel/contract.ts";
-import { decodePublish, decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
+import { decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
-import { CLOSE } from "../net/close_codes.ts";
+import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { FlotillaError, hasCode, reasonOf, shown } from "../lib/errors.ts";
 import { CHANNEL_BYTES_MAX } from "../lib/limits.ts";
-import { OrderedNameMap } from "../lib/collections/name_map.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import type { TimeShare } from "../load/time_share.ts";
+import { CLOSE } from "../net/close_codes.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
-import { ANSWER_STEPS, ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
+import { ChannelUses } from "./channel_uses.ts";
+import { ClientRights, type OnRefused, VERBS } from "./client_rights.ts";
 import { RequestWindow } from "./request_window.ts";
 import type { RouteOptions, Serving } from "./serving.ts";
 
@@ -66,28 +67,17 @@ interface EnterOptions {
   readonly confirm: boolean;
 }
 
-/** A pending check of the right to publish, which the client's publications to one channel share. */
-interface PublishCheck {
-  /** Counts one more publication, and returns the result of the check. */
-  share(): Promise<unknown>;
-}
-
-/** Handles one client's channel requests, such as subscribing and publishing. */
+/** Keeps one client's subscriptions in line with its requests and its rights. */
 export class ClientChannels {
   readonly #serving: Serving;
   readonly #connectionId: string;
-  readonly #userId: string | null;
   readonly #sink: ConnectionSink;
   readonly #rights: ClientRights;
   readonly #scheduler: Scheduler;
   readonly #window: RequestWindow;
-  /**
-   * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
-   * memory.
-   */
-  #publishChecks: OrderedNameMap<PublishCheck> | undefined;
-  /** For each channel, resolves when the latest request for its members has been answered. Created on first use. */
-  #listings: OrderedNameMap<Promise<void>> | undefined;
+  readonly #userId: string | null;
+  /** Created on first use, to save memory. */
+  #ownUses: ChannelUses | undefined;
   #hasEnded = false;
   /**
    * The channels to which the client is subscribed, or will be as soon as `authorize` has answered. Excludes
@@ -176,9 +166,9 @@ export class ClientChannels {
         this.#unsubscribe(textOf(data));
         return "";
       case TOPIC.publish:
-        return await this.#counted(data.length, () => this.#publish(data));
+        return await this.#counted(data.length, () => this.#uses.publish(data));
       case TOPIC.members:
-        return await this.#counted(data.length, () => this.#membersInTurn(textOf(data)));
+        return await this.#counted(data.length, () => this.#uses.members(textOf(data)));
       default:
         throw new FlotillaError("unsupported", `this node does not support the request topic ${topic}`);
     }
@@ -237,14 +227,15 @@ export class ClientChannels {
       !this.#rights.isGiven(channel) && !this.#serving.channels.isSubscribed(this.#connectionId, channel);
   }
 
-  async #publish(request: string | Bytes): Promise<string> {
-    if (typeof request === "string") {
-      throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
-    }
-    const { channel, data } = decodePublish(request);
-    await this.#checkPublishing(channel);
-    const sender = { connectionId: this.#connectionId, userId: this.#userId };
-    return JSON.stringify(await this.#serving.channels.publish(channel, data, {}, sender));
+  get #uses(): ChannelUses {
+    return this.#ownUses ??= new ChannelUses({
+      serving: this.#serving,
+      rights: this.#rights,
+      sink: this.#sink,
+      sender: { connectionId: this.#connectionId, userId: this.#userId },
+      decisionOn: (channel) => this.#subscribed.get(channel)?.decision?.promise,
+      hasEnded: () => this.#hasEnded,
+    });
   }
 
   /** Must be called once the client's socket has closed. May also be called earlier, while it closes. Idempotent. */
@@ -254,50 +245,6 @@ export class ClientChannels {
     this.#subscribed.clear();
     this.#window.abandon();
     this.#rights.ended();
-  }
-
-  /**
-   * Answers this client's request for a channel's member list. Requests for the same channel are answered one
-   * after the other. A reply may have megabytes, so answering a burst of requests at once would
-   * block the node and fill its memory.
-   */
-  async #membersInTurn(channel: string): Promise<string> {
-    const checkRight = async (): Promise<void> => {
-      if (!this.#hasEnded) await this.#rights.check("presence", channel);
-    };
-    // If the list overtook a request for presence events, the client would miss the changes in between.
-    await this.#subscribed.get(channel)?.decision?.promise;
-    // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
-    // is checked again before it is answered.
-    await checkRight();
-    const listings = this.#listings ??= new OrderedNameMap<Promise<void>>();
-    const ready = listings.get(channel)?.then(checkRight) ?? Promise.resolve();
-    const list = ready.then(() => this.#members(channel));
-    const forget = (): void => {
-      if (listings.get(channel) === done) listings.delete(channel);
-    };
-    const done = list.then(forget, forget);
-    listings.set(channel, done);
-    return await list;
-  }
-
-  async #members(channel: string): Promise<string> {
-    const checkConnected = (): void => {
-      if (!this.#hasEnded) return;
-      throw new FlotillaError(
-        "node-lost",
-        `cannot ${VERBS.presence} ${shown(channel)}: the connection was lost`,
-      );
-    };
-    checkConnected();
-    const { channels } = this.#serving;
-    return await channels.membersJson(
-      this.#connectionId,
-      this.#sink,
-      channel,
-      this.#rights.requests,
-      checkConnected,
-    );
   }
 
   /**
@@ -472,36 +419,6 @@ export class ClientChannels {
         reason: reasonOf(thrown),
       });
     });
-  }
-
-  /**
-   * Checks the client's right to publish. Concurrent publications to one channel share one check, because
-   * separate checks could finish out of order and reorder the publications.
-   *
-   * If the client is also subscribing to the channel, a new check waits until `authorize` has decided on the
-   * subscription. Otherwise, a publication could overtake the subscription, and the client would not receive
-   * its own message. A publication that shares an older check can still overtake the subscription.
-   */
-  #checkPublishing(channel: string): Promise<unknown> {
-    const checks = this.#publishChecks ??= new OrderedNameMap<PublishCheck>();
-    const pending = checks.get(channel);
-    if (pending !== undefined) return pending.share();
-    let publications = 1;
-    const start = (): Promise<unknown> =>
-      this.#rights.check("publish", channel, undefined, () => publications);
-    // If the right is cached, `start()` does not wait. All waiting publications would then start in one turn.
-    const pace = (): Promise<void> | undefined =>
-      this.#scheduler.admit("request", this.#rights, publications * ANSWER_STEPS);
-    const result = this.#subscribed.get(channel)?.decision?.promise.then(pace).then(start) ?? start();
-    checks.set(channel, {
-      share() {
-        publications++;
-        return result;
-      },
-    });
-    const forget = (): void => void checks.delete(channel);
-    result.then(forget, forget);
-    return result;
   }
 }
 

@@ -95,7 +95,7 @@ export const GUARDS: readonly Guard[] = [
   },
   {
     harm: "clients publish in channels without permission",
-    file: "src/gateway/client_channels.ts",
+    file: "src/gateway/channel_uses.ts",
     guard: "await this.#checkPublishing(channel);",
     instead: "",
     testFile: "test/channel/clients.test.ts",

@@ -1,0 +1,144 @@
+import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import type { Unsubscribe } from "../lib/events.ts";
+import { isConnectionId } from "../lib/ids.ts";
+import { TIMER_MS_MAX } from "../lib/limits.ts";
+import { checkObject } from "../lib/option_rules.ts";
+import type { Scheduler } from "../load/scheduler.ts";
+import type { Published } from "../router/contract.ts";
+import type { Address, Publisher, Sender } from "../router/publisher.ts";
+import { type Audiences, channelAudience, type ChannelPresence, userAudience } from "./audiences.ts";
+import {
+  type Channel,
+  type ChannelPublishOptions,
+  checkChannelName,
+  type Member,
+  type MemberOptions,
+  type User,
+} from "./contract.ts";
+import { infoOf } from "./member_info.ts";
+import type { MemberLists } from "./member_lists.ts";
+import type { MessageListener, MessageListeners } from "./message_listeners.ts";
+import type { OwnerRequests } from "./owner_requests.ts";
+import type { PresenceListeners } from "./presence_listeners.ts";
+import type { UserCloser } from "./user_closer.ts";
+
+interface Parts {
+  readonly options: { readonly deliveryTimeoutMs: number; readonly peerTimeoutMs: number };
+  readonly scheduler: Scheduler;
+  readonly audiences: Audiences;
+  readonly publisher: Publisher;
+  readonly ownerRequests: OwnerRequests;
+  readonly userCloser: UserCloser;
+  readonly memberLists: MemberLists;
+  readonly messageListeners: MessageListeners;
+  readonly presenceListeners: PresenceListeners;
+  /** Throws `unsupported` unless the channel has presence. */
+  presenceOf(name: string): ChannelPresence;
+}
+
+/** What the application does with a channel or a user, whichever nodes have their connections. */
+export class Handles {
+  readonly #parts: Parts;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  channel(name: string): Channel {
+    checkChannelName(name);
+    return {
+      name,
+      publish: (data, options) => this.publish(name, data, options),
+      add: (connectionId, options) => this.#parts.scheduler.after(this.#add(name, connectionId, options)),
+      remove: (connectionId) => this.#parts.scheduler.after(this.#remove(name, connectionId)),
+      members: () => this.#parts.memberLists.ofChannel(name),
+      on: (event: string, listener: (...args: never[]) => void) => this.#on(name, event, listener),
+    };
+  }
+
+  user(userId: string): User {
+    if (!isConnectionId(userId)) {
+      throw new FlotillaError("invalid-option", `cannot use user ${shown(userId)}: it is not a valid userId`);
+    }
+    const audience = userAudience(userId);
+    return {
+      userId,
+      publish: (data, options = {}) => this.#publish({ audience }, data, options),
+      connections: () => this.#parts.memberLists.ofUser(userId),
+      close: (code = 1000, reason = "") =>
+        this.#parts.scheduler.after(this.#parts.userCloser.close({ userId, code, reason })),
+    };
+  }
+
+  /** See `Channel.publish`. `sender` is the publishing connection. It is omitted when a server publishes. */
+  async publish(
+    name: string,
+    data: string | Uint8Array,
+    options: ChannelPublishOptions = {},
+    sender?: Sender,
+  ): Promise<Published> {
+    checkChannelName(name);
+    return await this.#publish({ audience: channelAudience(name), channel: name, sender }, data, options);
+  }
+
+  async #publish(
+    address: Address,
+    data: string | Uint8Array,
+    options: ChannelPublishOptions,
+  ): Promise<Published> {
+    checkObject(options);
+    const { except, ...rest } = options;
+    if (except !== undefined && !isConnectionId(except)) {
+      throw new FlotillaError(
+        "invalid-option",
+        `cannot publish: except must be a connectionId, not ${shown(except)}`,
+      );
+    }
+    // A peer that is behind may have new subscribers. It gets no copy, because its link is already congested.
+    let behind = 0;
+    const nodesOf = (): string[] => {
+      const nodeIds = this.#parts.audiences.nodesOf(address.audience);
+      behind = this.#parts.audiences.countBehind(nodeIds);
+      return nodeIds;
+    };
+    const { connections, unknown } = await this.#parts.publisher.publish(
+      { ...address, except },
+      data,
+      nodesOf,
+      rest,
+    );
+    return { connections, unknown: unknown + behind };
+  }
+
+  async #add(name: string, connectionId: string, options: MemberOptions = {}): Promise<void> {
+    const { deliveryTimeoutMs, peerTimeoutMs } = this.#parts.options;
+    // The connection's node replies only after all nodes have confirmed the subscription. An unresponsive
+    // node can delay the reply by up to `peerTimeoutMs`. If only the packets to that node are lost, the delay doubles:
+    // the node keeps sending pings until its own timeout.
+    const timeoutMs = Math.min(2 * peerTimeoutMs + deliveryTimeoutMs, TIMER_MS_MAX);
+    await this.#parts.ownerRequests.call(connectionId, "add", { connectionId, name, info: infoOf(options) }, {
+      timeoutMs,
+    });
+  }
+
+  async #remove(name: string, connectionId: string): Promise<boolean> {
+    try {
+      return await this.#parts.ownerRequests.call(connectionId, "remove", { connectionId, name }) === true;
+    } catch (thrown) {
+      if (hasCode(thrown, "not-found")) return false;
+      throw thrown;
+    }
+  }
+
+  #on(name: string, event: string, listener: (...args: never[]) => void): Unsubscribe {
+    if (event === "join" || event === "leave") {
+      const call = listener as unknown as (member: Member) => void;
+      return this.#parts.presenceListeners.on(name, this.#parts.presenceOf(name), event, call);
+    }
+    if (event !== "message") {
+      const rule = 'the events are "message", "join" and "leave"';
+      throw new FlotillaError("invalid-option", `cannot listen to ${shown(event)}: ${rule}`);
+    }
+    return this.#parts.messageListeners.on(channelAudience(name), listener as MessageListener);
+  }
+}

@@ -1,0 +1,129 @@
+import { decodePublish } from "../client_protocol.ts";
+import type { ConnectionSink } from "../connection/sink.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import { OrderedNameMap } from "../lib/collections/name_map.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import { Scheduler } from "../load/scheduler.ts";
+import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
+import type { Serving } from "./serving.ts";
+
+/** A pending check of the right to publish, which the client's publications to one channel share. */
+interface PublishCheck {
+  /** Counts one more publication, and returns the result of the check. */
+  share(): Promise<unknown>;
+}
+
+interface ChannelUser {
+  readonly serving: Serving;
+  readonly rights: ClientRights;
+  readonly sink: ConnectionSink;
+  readonly sender: { readonly connectionId: string; readonly userId: string | null };
+  /** Resolves when the client's pending subscription to `channel` is granted or refused. */
+  decisionOn(channel: string): Promise<void> | undefined;
+  hasEnded(): boolean;
+}
+
+/** Handles one client's publications and requests for member lists, in order with its subscriptions. */
+export class ChannelUses {
+  readonly #client: ChannelUser;
+  /**
+   * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
+   * memory.
+   */
+  #publishChecks: OrderedNameMap<PublishCheck> | undefined;
+  /** For each channel, resolves when the latest request for its members has been answered. Created on first use. */
+  #listings: OrderedNameMap<Promise<void>> | undefined;
+
+  constructor(client: ChannelUser) {
+    this.#client = client;
+  }
+
+  async publish(request: string | Bytes): Promise<string> {
+    if (typeof request === "string") {
+      throw new FlotillaError("malformed", "cannot publish: the request must be binary, not text");
+    }
+    const { channel, data } = decodePublish(request);
+    await this.#checkPublishing(channel);
+    return JSON.stringify(
+      await this.#client.serving.channels.publish(channel, data, {}, this.#client.sender),
+    );
+  }
+
+  /**
+   * Answers this client's request for a channel's member list. Requests for the same channel are answered one
+   * after the other. A reply may have megabytes, so answering a burst of requests at once would
+   * block the node and fill its memory.
+   */
+  async members(channel: string): Promise<string> {
+    const checkRight = async (): Promise<void> => {
+      if (!this.#client.hasEnded()) await this.#client.rights.check("presence", channel);
+    };
+    // If the list overtook a request for presence events, the client would miss the changes in between.
+    await this.#client.decisionOn(channel);
+    // Checks the right before queuing, so that unauthorized clients cannot fill the queue. A queued request
+    // is checked again before it is answered.
+    await checkRight();
+    const listings = this.#listings ??= new OrderedNameMap<Promise<void>>();
+    const ready = listings.get(channel)?.then(checkRight) ?? Promise.resolve();
+    const list = ready.then(() => this.#members(channel));
+    const forget = (): void => {
+      if (listings.get(channel) === done) listings.delete(channel);
+    };
+    const done = list.then(forget, forget);
+    listings.set(channel, done);
+    return await list;
+  }
+
+  async #members(channel: string): Promise<string> {
+    const checkConnected = (): void => {
+      if (!this.#client.hasEnded()) return;
+      throw new FlotillaError(
+        "node-lost",
+        `cannot ${VERBS.presence} ${shown(channel)}: the connection was lost`,
+      );
+    };
+    checkConnected();
+    const { channels } = this.#client.serving;
+    return await channels.membersJson(
+      this.#client.sender.connectionId,
+      this.#client.sink,
+      channel,
+      this.#client.rights.requests,
+      checkConnected,
+    );
+  }
+
+  /**
+   * Checks the client's right to publish. Concurrent publications to one channel share one check, because
+   * separate checks could finish out of order and reorder the publications.
+   *
+   * If the client is also subscribing to the channel, a new check waits until `authorize` has decided on the
+   * subscription. Otherwise, a publication could overtake the subscription, and the client would not receive
+   * its own message. A publication that shares an older check can still overtake the subscription.
+   */
+  #checkPublishing(channel: string): Promise<unknown> {
+    const checks = this.#publishChecks ??= new OrderedNameMap<PublishCheck>();
+    const pending = checks.get(channel);
+    if (pending !== undefined) return pending.share();
+    let publications = 1;
+    const start = (): Promise<unknown> =>
+      this.#client.rights.check("publish", channel, undefined, () => publications);
+    // If the right is cached, `start()` does not wait. All waiting publications would then start in one turn.
+    const pace = (): Promise<void> | undefined =>
+      Scheduler.of(this.#client.serving.clock).admit(
+        "request",
+        this.#client.rights,
+        publications * ANSWER_STEPS,
+      );
+    const result = this.#client.decisionOn(channel)?.then(pace).then(start) ?? start();
+    checks.set(channel, {
+      share() {
+        publications++;
+        return result;
+      },
+    });
+    const forget = (): void => void checks.delete(channel);
+    result.then(forget, forget);
+    return result;
+  }
+}
