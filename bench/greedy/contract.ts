@@ -1,6 +1,6 @@
 /** The loops of the greedy client, and what the processes of the benchmark tell each other. */
 
-export const LOOPS = ["members", "joins", "renewals"] as const;
+export const LOOPS = ["members", "joins", "single-joins", "renewals"] as const;
 export type Loop = typeof LOOPS[number];
 
 /** The large channel. Like all channels of the node, it has presence. */

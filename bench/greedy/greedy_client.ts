@@ -27,17 +27,12 @@ const SCRIPTS: Readonly<Record<Loop, () => Promise<void>>> = {
     const client = new ScriptedClient();
     await client.connect(url, id);
     await client.request(TOPIC.subscribe, encodeSubscribe(ROOM));
-    await repeat(client, () => ask(client, TOPIC.members, ROOM));
+    await repeat(client, plan.inFlight, () => ask(client, TOPIC.members, ROOM));
   },
 
-  async joins() {
-    const client = new ScriptedClient();
-    await client.connect(url, id);
-    await repeat(client, async () => {
-      await ask(client, TOPIC.subscribe, encodeSubscribe(ROOM, true));
-      await ask(client, TOPIC.unsubscribe, ROOM);
-    });
-  },
+  joins: () => joinAndLeave(plan.inFlight),
+  // A leave that is sent early cancels a join that still waits. Without such leaves, every join reaches the watchers.
+  "single-joins": () => joinAndLeave(1),
 
   async renewals() {
     const client = new ScriptedClient((kind) => {
@@ -49,7 +44,7 @@ const SCRIPTS: Readonly<Record<Loop, () => Promise<void>>> = {
     const firstRenewal = Promise.withResolvers<void>();
     await client.connect(`${url}?lifetimeMs=${FIRST_LIFETIME_MS}`, id);
     let next = 0;
-    await inLanes(async () => {
+    await inLanes(plan.inFlight, async () => {
       while (next < plan.channels) {
         const answer = await client.request(TOPIC.subscribe, encodeSubscribe(`channel-${next++}`));
         if (answer === "refused") throw new Error("the node has refused a subscription");
@@ -69,18 +64,27 @@ async function runForever(): Promise<void> {
   for (;; counts.closed++) await SCRIPTS[loop]();
 }
 
+async function joinAndLeave(lanes: number): Promise<void> {
+  const client = new ScriptedClient();
+  await client.connect(url, id);
+  await repeat(client, lanes, async () => {
+    await ask(client, TOPIC.subscribe, encodeSubscribe(ROOM, true));
+    await ask(client, TOPIC.unsubscribe, ROOM);
+  });
+}
+
 async function ask(client: ScriptedClient, topic: number, data: string): Promise<void> {
   const answer = await client.request(topic, data);
   if (answer !== "closed") counts[answer]++;
 }
 
-async function repeat(client: ScriptedClient, step: () => Promise<void>): Promise<void> {
+async function repeat(client: ScriptedClient, lanes: number, step: () => Promise<void>): Promise<void> {
   begun.resolve();
-  await inLanes(async () => {
+  await inLanes(lanes, async () => {
     while (client.isOpen) await step();
   });
 }
 
-async function inLanes(lane: () => Promise<void>): Promise<void> {
-  await Promise.all(Array.from({ length: plan.inFlight }, lane));
+async function inLanes(lanes: number, lane: () => Promise<void>): Promise<void> {
+  await Promise.all(Array.from({ length: lanes }, lane));
 }

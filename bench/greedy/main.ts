@@ -2,9 +2,9 @@
  * `npm run bench -- greedy`: measures how much of a core one client can take from a node, by repeating an expensive
  * request as fast as the node answers. Runs on Node. Options:
  *   --runtimes LIST   runtimes of the node (default: bun,deno,node)
- *   --loops LIST      members, joins or renewals (default: all; a partial run saves no results)
+ *   --loops LIST      members, joins, single-joins or renewals (default: all; a partial run saves no results)
  *   --seconds N       measured seconds of each loop (default: 8)
- *   --in-flight N     requests of the client that are under way at a time (default: 8)
+ *   --in-flight N     requests of the client that are under way at a time (default: 64)
  *   --renewal-ms N    time from one renewal to the next (default: 100; raise it if the client is closed)
  */
 import { loadavg } from "node:os";
@@ -24,7 +24,7 @@ const { values } = parseArgs({
     loops: { type: "string", default: LOOPS.join() },
     seconds: { type: "string", default: "8" },
     "renewal-ms": { type: "string", default: "100" },
-    "in-flight": { type: "string", default: "8" },
+    "in-flight": { type: "string", default: "64" },
   },
 });
 const loops = namesAmong("--loops", values.loops, LOOPS);
@@ -65,7 +65,8 @@ watchers of its presence events. Its limits are the defaults, except for those o
 keeps ${inFlight} requests under way. The first ${warmUpMs / 1_000} seconds of a loop are not measured.
 
 - *members* asks for the members of the room.
-- *joins* joins and leaves the room.
+- *joins* joins and leaves the room. Most leaves cancel a join that still waits.
+- *single-joins* has only one request under way, so that every join reaches the watchers.
 - *renewals* is in ${channels} channels, and has credentials so short-lived that the node asks for new ones every
   ${renewalMs} ms. Each renewal changes the client's \`info\` in all its channels.
 - *cores* is the node's processor time, minus that of the *idle* row.
