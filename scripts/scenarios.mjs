@@ -184,7 +184,7 @@ export const scenarios = {
 };
 
 const listed = new Set(Object.values(scenarios).flatMap(({ files, reduced }) => reduced ? [] : files));
-const isScaled = (file) => readFileSync(join(root, file), "utf8").includes('/support/scale.ts"');
+const isScaled = (file) => /\/support\/(scale|long_test)\.ts"/.test(readFileSync(join(root, file), "utf8"));
 
 // `npm test` runs some test files with fewer cases or rounds. `remaining` runs those files in full, unless a
 // scenario above already does.

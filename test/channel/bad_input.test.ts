@@ -33,6 +33,7 @@ import type { RouteOptions } from "../../src/gateway/serving.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeCluster } from "../support/fake_cluster.ts";
 import { FakeSink } from "../support/fake_sink.ts";
+import { longTest } from "../support/long_test.ts";
 import { openClient } from "../support/open_client.ts";
 import { serveNode } from "../support/served_node.ts";
 import { SimClock } from "../support/sim_clock.ts";
@@ -1189,7 +1190,7 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect(watchers.filter(({ closedWith }) => closedWith !== undefined)).toHaveLength(0);
   });
 
-  test("presence events leave a slow watcher the bandwidth that its publications need", async () => {
+  longTest("presence events leave a slow watcher the bandwidth that its publications need", async () => {
     await using it = await watching(["room"]);
     for (let tenths = 0; tenths < 600; tenths++) {
       void it.cluster.channel("room").publish("x".repeat(23_500)); // 94% of Alice's bandwidth
@@ -1265,33 +1266,39 @@ describe("a client that reads more slowly than members join and leave", () => {
     expect([it.alice.closedWith, it.alice.received.length]).toEqual([undefined, 4]);
   });
 
-  test("a slow watcher keeps its waiting events while other channels have many that nobody waits for", async () => {
-    await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
-    const bob = it.node.connectSdk("bob");
-    await it.cluster.serving.channels.subscribe("bob", bob, "busy", { presence: true });
-    it.alice.bytesPerMs = 0;
-    for (let visits = 0; visits < 200; visits++) await it.visit("room");
-    for (let visits = 0; visits < 7_000; visits++) await it.visit("busy");
-    it.alice.bytesPerMs = Infinity;
-    await it.clock.advance(100);
-    expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
-  });
+  longTest(
+    "a slow watcher keeps its waiting events while other channels have many that nobody waits for",
+    async () => {
+      await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
+      const bob = it.node.connectSdk("bob");
+      await it.cluster.serving.channels.subscribe("bob", bob, "busy", { presence: true });
+      it.alice.bytesPerMs = 0;
+      for (let visits = 0; visits < 200; visits++) await it.visit("room");
+      for (let visits = 0; visits < 7_000; visits++) await it.visit("busy");
+      it.alice.bytesPerMs = Infinity;
+      await it.clock.advance(100);
+      expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
+    },
+  );
 
-  test("a slow watcher keeps its waiting events while another client has small backlogs in many channels", async () => {
-    await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
-    const bob = it.node.connectSdk("bob", 0);
-    const rooms = Array.from({ length: 900 }, (_, index) => `${index}`);
-    for (const room of rooms) {
-      await it.cluster.serving.channels.subscribe("bob", bob, room, { presence: true });
-    }
-    it.alice.bytesPerMs = 0;
-    for (let visits = 0; visits < 200; visits++) await it.visit("room");
-    for (let visits = 0; visits < 8; visits++) for (const room of rooms) await it.visit(room);
-    it.alice.bytesPerMs = bob.bytesPerMs = Infinity;
-    await it.clock.advance(10);
-    expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
-    expect(bob.received.some((frame) => decodeToClient(frame as Bytes).kind === "missed")).toBe(true);
-  });
+  longTest(
+    "a slow watcher keeps its waiting events while another client has small backlogs in many channels",
+    async () => {
+      await using it = await watching(["room"], { clientBytesMax: 8_388_608 });
+      const bob = it.node.connectSdk("bob", 0);
+      const rooms = Array.from({ length: 900 }, (_, index) => `${index}`);
+      for (const room of rooms) {
+        await it.cluster.serving.channels.subscribe("bob", bob, room, { presence: true });
+      }
+      it.alice.bytesPerMs = 0;
+      for (let visits = 0; visits < 200; visits++) await it.visit("room");
+      for (let visits = 0; visits < 8; visits++) for (const room of rooms) await it.visit(room);
+      it.alice.bytesPerMs = bob.bytesPerMs = Infinity;
+      await it.clock.advance(10);
+      expect(it.frames().map(({ kind }) => kind)).toEqual(new Array(400).fill("presence"));
+      expect(bob.received.some((frame) => decodeToClient(frame as Bytes).kind === "missed")).toBe(true);
+    },
+  );
 
   test("a watcher that has stopped reading gets a `missed` frame instead of megabytes of events", async () => {
     await using it = await watching(["room"]);

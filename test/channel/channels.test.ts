@@ -14,6 +14,7 @@ import { TimeShare } from "../../src/load/time_share.ts";
 import { ROUTER_DEFAULTS } from "../../src/router/contract.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
+import { longTest } from "../support/long_test.ts";
 import { SimClock } from "../support/sim_clock.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 
@@ -92,28 +93,31 @@ describe("channels", () => {
     expect(await sim.settle(a.cluster.channel("news").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
   });
 
-  test("add() in a channel without presence does not wait until a new node has received all members", async () => {
-    const sim = new SimCluster(7);
-    sim.hub.setFaults({ latencyMs: 10 });
-    const a = await sim.node("a", ROOMS);
-    await sim.clock.runUntil(() => a.cluster.ready);
-    a.connect("alice");
-    for (let index = 0; index < 3_000; index++) {
-      a.connect(`${index}`);
-      await a.cluster.channel("room:1").add(`${index}`, { info: "i".repeat(1_000) });
-    }
-    const b = await sim.node("b", ROOMS);
-    await sim.clock.runUntil(() => a.events.includes("up b"));
-    // By then, the snapshot of the members has filled the control lane.
-    await sim.clock.advance(37);
-    await sim.settle(a.cluster.channel("news").add("alice"));
-    const addedAt = sim.clock.now();
-    await sim.clock.runUntil(() => b.cluster.ready);
-    expect(sim.clock.now() - addedAt).toBeGreaterThan(100);
-    await sim.stop();
-  });
+  longTest(
+    "add() in a channel without presence does not wait until a new node has received all members",
+    async () => {
+      const sim = new SimCluster(7);
+      sim.hub.setFaults({ latencyMs: 10 });
+      const a = await sim.node("a", ROOMS);
+      await sim.clock.runUntil(() => a.cluster.ready);
+      a.connect("alice");
+      for (let index = 0; index < 3_000; index++) {
+        a.connect(`${index}`);
+        await a.cluster.channel("room:1").add(`${index}`, { info: "i".repeat(1_000) });
+      }
+      const b = await sim.node("b", ROOMS);
+      await sim.clock.runUntil(() => a.events.includes("up b"));
+      // By then, the snapshot of the members has filled the control lane.
+      await sim.clock.advance(37);
+      await sim.settle(a.cluster.channel("news").add("alice"));
+      const addedAt = sim.clock.now();
+      await sim.clock.runUntil(() => b.cluster.ready);
+      expect(sim.clock.now() - addedAt).toBeGreaterThan(100);
+      await sim.stop();
+    },
+  );
 
-  test("add() resolves while a peer keeps 7,000 publications in flight", async () => {
+  longTest("add() resolves while a peer keeps 7,000 publications in flight", async () => {
     await using it = await world();
     const { sim, a, b } = it;
     b.connect("bob");
@@ -131,7 +135,7 @@ describe("channels", () => {
     expect(waitedMs).toBeLessThan(100);
   });
 
-  test("10,000 members that are removed one after another leave at once on the other nodes", async () => {
+  longTest("10,000 members that are removed one after another leave at once on the other nodes", async () => {
     await using it = await world(ROOMS);
     const { sim, a, b } = it;
     const room = a.cluster.channel("room:1");
@@ -150,20 +154,23 @@ describe("channels", () => {
     }
   }
 
-  test("a peer learns of a new user even while members change faster than the link can carry", async () => {
-    const sim = new SimCluster(1);
-    const [a, b] = [await sim.node("a", ROOMS), await sim.node("b", ROOMS)];
-    await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
-    sim.hub.setFaults({ latencyMs: 40 });
-    a.connect("eve");
-    changeInfo(a, "eve", 6_000);
-    await sim.clock.advance(100);
-    a.connect("tab", undefined, { userId: "ann" });
-    await sim.clock.advance(500);
-    expect(await sim.settle(b.cluster.user("ann").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
-    expect(b.cluster.getConnectionNodeId("tab")).toBe("a");
-    await sim.stop();
-  });
+  longTest(
+    "a peer learns of a new user even while members change faster than the link can carry",
+    async () => {
+      const sim = new SimCluster(1);
+      const [a, b] = [await sim.node("a", ROOMS), await sim.node("b", ROOMS)];
+      await sim.clock.runUntil(() => a.cluster.ready && b.cluster.ready);
+      sim.hub.setFaults({ latencyMs: 40 });
+      a.connect("eve");
+      changeInfo(a, "eve", 6_000);
+      await sim.clock.advance(100);
+      a.connect("tab", undefined, { userId: "ann" });
+      await sim.clock.advance(500);
+      expect(await sim.settle(b.cluster.user("ann").publish("hi"))).toEqual({ connections: 1, unknown: 0 });
+      expect(b.cluster.getConnectionNodeId("tab")).toBe("a");
+      await sim.stop();
+    },
+  );
 
   test("add() does not wait until a peer has received the later changes of other members", async () => {
     const sim = new SimCluster(1);

@@ -15,6 +15,7 @@ import { BrokerTransport } from "../../transports/brokers/transport.ts";
 import { WsTransport } from "../../transports/ws.ts";
 import { codeOf } from "../support/code_of.ts";
 import { FakeSink } from "../support/fake_sink.ts";
+import { longTest } from "../support/long_test.ts";
 import { SimCluster, type SimClusterNode } from "../support/sim_cluster.ts";
 import { SocketNetwork } from "../support/socket_network.ts";
 import { FakeBroker } from "../transports/brokers/fake_broker.ts";
@@ -817,7 +818,7 @@ describe("a leaving node with members of presence channels", () => {
     return { sim, crowd, a, b };
   }
 
-  test.each<[string, Crowding]>([
+  longTest.each<[string, Crowding]>([
     ["connect", {}],
     ["subscribe", { admitMs: 0, subscribeMs: 8 }],
   ])("clients that load a long member list and are slow to %s cause no leave event", async (_, crowding) => {
@@ -831,7 +832,7 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test.each<[string, Crowding]>([
+  longTest.each<[string, Crowding]>([
     ["several short lists", { roomsOf: (id) => [0, 1, 2, 3, 4, 5].map((n) => `room-${n}-${id.at(-1)}`) }],
     ["a short list whose members have a large `info`", {
       roomsOf: (id) => [`room-${id.at(-1)}`],
@@ -850,7 +851,7 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test.each([8, 15])(
+  longTest.each([8, 15])(
     "a drain waits for late clients, so that no queue builds up (%i ms to admit a client)",
     async (admitMs) => {
       const { sim, a } = await crowded({ admitMs });
@@ -863,18 +864,21 @@ describe("a leaving node with members of presence channels", () => {
     },
   );
 
-  test("the last node of a cluster closes its clients in batches of the usual size, without waiting", async () => {
-    const { sim, a, b } = await crowded();
-    await leave(sim, b);
-    // A member in its grace period must not make the drain wait.
-    const visitor = a.connect("visitor");
-    await sim.settle(a.cluster.channel("room").add("visitor"));
-    a.cluster.unregisterConnection("visitor", visitor);
-    expect(await leave(sim, a)).toMatchObject({ refused: 1_000, batches: [{ size: 1_000, ms: 0 }] });
-    await sim.stop();
-  });
+  longTest(
+    "the last node of a cluster closes its clients in batches of the usual size, without waiting",
+    async () => {
+      const { sim, a, b } = await crowded();
+      await leave(sim, b);
+      // A member in its grace period must not make the drain wait.
+      const visitor = a.connect("visitor");
+      await sim.settle(a.cluster.channel("room").add("visitor"));
+      a.cluster.unregisterConnection("visitor", visitor);
+      expect(await leave(sim, a)).toMatchObject({ refused: 1_000, batches: [{ size: 1_000, ms: 0 }] });
+      await sim.stop();
+    },
+  );
 
-  test("slow batches that were cut short do not lower the batch size", async () => {
+  longTest("slow batches that were cut short do not lower the batch size", async () => {
     const { sim, crowd, a } = await crowded({ admitMs: 0, latencyMs: 2_200 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     expect((await leave(sim, a)).batches.map(({ size }) => size)).toContain(1_000);
@@ -887,13 +891,16 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test("clients that load a long member list move in batches of the usual size if the deadline is near", async () => {
-    const { sim, a } = await crowded();
-    expect((await leave(sim, a, 2_000)).batches).toMatchObject([{ size: 1_000 }]);
-    await sim.stop();
-  });
+  longTest(
+    "clients that load a long member list move in batches of the usual size if the deadline is near",
+    async () => {
+      const { sim, a } = await crowded();
+      expect((await leave(sim, a, 2_000)).batches).toMatchObject([{ size: 1_000 }]);
+      await sim.stop();
+    },
+  );
 
-  test("the batch size does not grow after a batch that was cut short", async () => {
+  longTest("the batch size does not grow after a batch that was cut short", async () => {
     const { sim, crowd, a } = await crowded({ admitMs: 0.1 });
     for (let index = 0; index < 2_000; index++) crowd.connect(a, `device-${index}`);
     const sizes = (await leave(sim, a)).batches.map(({ size }) => size);
@@ -901,7 +908,7 @@ describe("a leaving node with members of presence channels", () => {
     await sim.stop();
   });
 
-  test.each<[string, Crowding]>([
+  longTest.each<[string, Crowding]>([
     ["load no member list", { loads: () => false }],
     ["are in many channels without presence", { roomsOf: () => [..."abcdefghij"], loads: () => false }],
     ["load only the list of their small room", {
