@@ -1,3 +1,4 @@
+import { Slots } from "../channel/slots.ts";
 import { decodePublish } from "../client_protocol.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -6,6 +7,13 @@ import { FlotillaError, shown } from "../lib/errors.ts";
 import { Scheduler } from "../load/scheduler.ts";
 import { ANSWER_STEPS, type ClientRights, VERBS } from "./client_rights.ts";
 import type { Serving } from "./serving.ts";
+
+/**
+ * How many copies of a client's publications may be under way. All channels share one queue on each node, so further
+ * publications wait here. Each counts as many copies as the client's recent ones had, within `COPIES_RANGE`.
+ */
+const COPIES_MAX = 40_000;
+const COPIES_RANGE = { min: 80, first: 600, max: 10_000 };
 
 /** A pending check of the right to publish, which the client's publications to one channel share. */
 interface PublishCheck {
@@ -26,6 +34,8 @@ interface ChannelUser {
 /** Handles one client's publications and requests for member lists, in order with its subscriptions. */
 export class ChannelUses {
   readonly #client: ChannelUser;
+  readonly #underWay = new Slots(COPIES_MAX);
+  #recentCopies = COPIES_RANGE.first;
   /**
    * The pending checks of the right to publish, by channel. Undefined until the client publishes, to save
    * memory.
@@ -44,9 +54,13 @@ export class ChannelUses {
     }
     const { channel, data } = decodePublish(request);
     await this.#checkPublishing(channel);
-    return JSON.stringify(
-      await this.#client.serving.channels.publish(channel, data, {}, this.#client.sender),
-    );
+    const { serving, sender } = this.#client;
+    const publish = () => Promise.allSettled([serving.channels.publish(channel, data, {}, sender)]);
+    const [result] = await this.#underWay.run("", this.#recentCopies, publish);
+    if (result.status === "rejected") throw result.reason;
+    const copies = Math.max(result.value.connections, Math.floor(this.#recentCopies * 0.9), COPIES_RANGE.min);
+    this.#recentCopies = Math.min(copies, COPIES_RANGE.max);
+    return JSON.stringify(result.value);
   }
 
   /**

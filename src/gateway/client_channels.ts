@@ -164,6 +164,7 @@ export class ClientChannels {
       }
       case TOPIC.unsubscribe:
         this.#unsubscribe(textOf(data));
+        this.#rights.requests.charge(LEAVE_STEPS);
         return "";
       case TOPIC.publish:
         return await this.#counted(data.length, () => this.#uses.publish(data));
@@ -349,7 +350,7 @@ export class ClientChannels {
     const { channels } = this.#serving;
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
     // Charges for the joining, too. If joining cost at once, a reconnect to many large channels would have to wait.
-    this.#rights.requests.charge(LEAVE_STEPS + channels.presenceSteps(channel));
+    this.#rights.requests.charge(channels.presenceSteps(channel));
   }
 
   /** See `ConnectionSink.removedFrom`. */

@@ -77,6 +77,7 @@ export class ClientRights {
   /** The part of `#bytes` that is counted in the node's `rightsBudget`. */
   #budgetedBytes = 0;
   #hasEnded = false;
+  #entryChecks = 0;
   /** The waiting checks, by salted channel name. They are kept apart from `#rights`, because that cache may evict them. */
   readonly #waiting = new Map<string, WaitingChecks>();
   /** How many times the client has sent new credentials. */
@@ -307,8 +308,10 @@ export class ClientRights {
     // The application's code must not run before the caller has cached the pending right.
     await Promise.resolve();
     const isRecheck = channels.isSubscribed(this.#connectionId, channel);
-    // Publications wait only while others do.
-    const owner: Owner = action === "publish" ? this : isRecheck ? this.rechecks : this.requests;
+    // Publications wait only while others do. So do the checks that a client needs to enter all its channels once.
+    const isFree = action === "publish" ||
+      (!isRecheck && ++this.#entryChecks <= 2 * channels.connectionChannelsMax);
+    const owner: Owner = isFree ? this : isRecheck ? this.rechecks : this.requests;
     const { answer } = await Scheduler.of(clock).call("request", owner, () => {
       const isWanted = !this.#hasEnded || (action === "publish" && clock.now() < recentUntil);
       const answer = isWanted ? new Promise((resolve) => resolve(decide())) : SKIPPED;

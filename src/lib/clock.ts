@@ -22,16 +22,25 @@ export interface Timer {
   unref?(): void;
 }
 
+type Immediates = Pick<typeof globalThis, "setImmediate" | "clearImmediate">;
+
+/**
+ * The runtime's own functions, which the fake timers of a test do not replace. A fake may drop its callback, and then
+ * the turn would never end for any node of the process. Browsers have none.
+ */
+const { setImmediate, clearImmediate }: Partial<Immediates> =
+  (globalThis as { process?: { getBuiltinModule?(id: string): Immediates | undefined } }).process
+    ?.getBuiltinModule?.("node:timers") ?? globalThis;
+
 /** The clock of the runtime. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   wallTime: () => Date.now(),
   timer(delayMs, fire) {
-    // `setTimeout(0)` waits one or two milliseconds, but `setImmediate` only waits for pending I/O. Browsers
-    // do not have `setImmediate`.
-    if (delayMs === 0 && typeof setImmediate === "function") {
+    // `setTimeout(0)` waits one or two milliseconds, but `setImmediate` only waits for pending I/O.
+    if (delayMs === 0 && setImmediate !== undefined) {
       const id = setImmediate(fire);
-      return { cancel: () => clearImmediate(id) };
+      return { cancel: () => clearImmediate?.(id) };
     }
     const id = setTimeout(fire, delayMs);
     // In browsers and workers, `id` is a number.

@@ -225,8 +225,7 @@ export class Scheduler {
     this.#startedAt = undefined;
     this.#steps = 0;
     this.#turn++;
-    for (const flush of links.splice(0)) flush();
-    for (const flush of sockets.splice(0)) flush();
+    for (const flushes of [links, sockets]) for (const flush of flushes.splice(0)) this.#guarded(flush);
     const isWaiting = this.#lanes > 0 || this.#nextTurn !== undefined;
     // Deno also needs a rest after many short turns.
     this.#busyMs = isWaiting || NEEDS_IDLE_TIME ? this.#busyMs + this.#clock.now() - startedAt : 0;
@@ -289,16 +288,10 @@ export class Scheduler {
   /** Runs the next part of a lane's first job, and returns the time afterwards. */
   #runPart(lane: Lane, startedAt: number): number {
     const { job, inContext } = lane.jobs.front() as Waiting;
-    let part: ReturnType<Job["next"]> = { done: true, value: 0 };
+    const next = (): ReturnType<Job["next"]> => job.next();
     this.#isRunning = true;
-    try {
-      part = inContext === undefined ? job.next() : inContext(() => job.next());
-    } catch (thrown) {
-      // Reports the bug as any other callback would, without stopping the work of others.
-      this.#clock.timer(0, () => {
-        throw thrown;
-      });
-    }
+    const part = this.#guarded(inContext === undefined ? next : () => inContext(next)) ??
+      { done: true, value: 0 };
     this.#isRunning = false;
     if (part.done === true) lane.jobs.popFront();
     const now = this.#clock.now(), steps = Math.max(part.value ?? 0, 1);
@@ -308,6 +301,17 @@ export class Scheduler {
     lane.creditMs -= Math.min(costMs, TURN_MS);
     if (lane.owner instanceof TimeShare) lane.owner.charge(costMs * STEPS_PER_MS);
     return now;
+  }
+
+  /** Reports a bug in `work` as any other callback would, without stopping the work of others. */
+  #guarded<Result>(work: () => Result): Result | undefined {
+    try {
+      return work();
+    } catch (thrown) {
+      this.#clock.timer(0, () => {
+        throw thrown;
+      });
+    }
   }
 
   #laneOf(priority: Priority, owner: Owner): Lane {

@@ -18,6 +18,8 @@ import { CALL_OVERHEAD_BYTES } from "./delivery.ts";
  * Otherwise, a loop of `await publish()` would never let the sockets send, and fast clients would be closed as slow.
  */
 const TURN_BYTES = 131_072;
+/** So many copies leave at once even if the turn has no time left. Otherwise, a later close could overtake them. */
+const TURN_COPIES = 40_000;
 /** How often a publication that waits for memory checks whether it can continue, in ms. */
 const PAUSE_MS = 1;
 /**
@@ -78,6 +80,7 @@ export class FanOut {
   readonly #listenerCalls: Callbacks;
   /** The total length of the publications that have gone to local clients in the turn `#turn`. */
   #turnBytes = 0;
+  #turnCopies = 0;
   #turn = -1;
 
   constructor(context: FanOutContext) {
@@ -128,7 +131,7 @@ export class FanOut {
   #send(copies: Copies, deadline: number): Published | Promise<Published> {
     const attempt = this.#attemptFor(copies, deadline);
     const isFirst = this.#queue.size === 0;
-    if (isFirst && this.#scheduler.isFree) {
+    if (isFirst && (this.#turn !== this.#scheduler.turn || this.#turnCopies < TURN_COPIES)) {
       const { result, steps } = attempt(false);
       this.#scheduler.spend(steps);
       if (result !== undefined) return result;
@@ -198,7 +201,7 @@ export class FanOut {
           outbox.sendOnce(copy, bytes, tally.done, this.#queue.size > 0 ? "delayed" : "burst", mayUseReserve);
         } else (waiting ??= []).push(connection);
       }
-      if (steps > 0) this.#countInTurn(copies.bytes + head.byteLength);
+      if (steps > 0) this.#countInTurn(steps, copies.bytes + head.byteLength);
       remaining = waiting;
       const result = waiting === undefined
         ? { connections: tally.accepted, unknown: tally.unknown }
@@ -207,9 +210,11 @@ export class FanOut {
     };
   }
 
-  #countInTurn(bytes: number): void {
+  #countInTurn(copies: number, bytes: number): void {
     const { turn } = this.#scheduler;
-    this.#turnBytes = (turn === this.#turn ? this.#turnBytes : 0) + bytes;
+    if (turn !== this.#turn) this.#turnCopies = this.#turnBytes = 0;
+    this.#turnCopies += copies;
+    this.#turnBytes += bytes;
     this.#turn = turn;
   }
 }

@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, expect, test } from "bun:test";
 import { silentLogger } from "../../mod.ts";
 import { encodePublish, encodeSubscribe, TOPIC } from "../../src/client_protocol.ts";
-import { systemClock } from "../../src/lib/clock.ts";
+import { sleep, systemClock } from "../../src/lib/clock.ts";
 import { ACCOUNTS, defaultBytes } from "../../src/load/ledger.ts";
 import { copyIdentity } from "../../src/gateway/admission.ts";
 import { ClientChannels } from "../../src/gateway/client_channels.ts";
@@ -85,6 +85,19 @@ describe("a greedy client waits, and others do not, if it keeps", () => {
     expect(watchers.filter(({ sink }) => sink.closedWith !== undefined)).toEqual([]);
   }, 30_000);
 
+  test("publishing to a large room", async () => {
+    await using it = await world({ members: 600 });
+    // Each turn of the node takes 40 ms.
+    const timer = it.node.clock.timer.bind(it.node.clock);
+    it.node.clock.timer = (delayMs, fire) => timer(delayMs || 40, fire);
+    const eve = it.client("eve");
+    const flood = Promise.all(numbers(3_000).map((text) => eve.publish("room", text)));
+    await it.sim.clock.advance(400);
+    expect(await it.bystanderMs()).toBeLessThan(1_000);
+    const results = (await it.sim.settle(flood)).map((text) => JSON.parse(text).connections);
+    expect(new Set(results)).toEqual(new Set([600]));
+  }, 30_000);
+
   test("renewing its credentials in many channels", async () => {
     await using it = await world();
     const eve = it.client("eve");
@@ -155,6 +168,42 @@ describe("memory stays within the ledger", () => {
     await it.sim.clock.advance(60_000);
     expect(await it.sim.settle(list().then((body) => new Response(body).json()))).toHaveLength(1_000);
   });
+});
+
+test("a slow authorize does not make a new client wait on an idle node", async () => {
+  await using it = await world();
+  let busyMs = 0;
+  const now = it.node.clock.now.bind(it.node.clock);
+  it.node.clock.now = () => now() + busyMs;
+  const ann = it.client("ann", () => (busyMs += 2, true)), startedAt = it.sim.clock.now();
+  await it.sim.settle(Promise.all(numbers(500).map((name) => ann.subscribe(name))));
+  expect(it.sim.clock.now() - startedAt).toBeLessThan(500);
+});
+
+test("a publication after a long handler still comes before a close", async () => {
+  await using it = await world();
+  const sink = it.node.connect("ann", Infinity, { userId: "ann" }), ann = it.node.cluster.user("ann");
+  await ann.publish("hello");
+  const now = it.node.clock.now.bind(it.node.clock);
+  it.node.clock.now = () => now() + 60;
+  await it.sim.settle(Promise.all([ann.publish("bye"), ann.close(4001)]));
+  expect([sink.received, sink.closedWith.code]).toEqual([["hello", "bye"], 4001]);
+});
+
+test("nodes go on after a test's fake timers have dropped their callbacks", async () => {
+  await using node = await serveNode({ nodeId: "a", dev: true, raft: false, logger: silentLogger });
+  const client = await RawClient.connect(node.listener.port, "/ws?id=ann");
+  try {
+    await until("ann is connected", () => node.cluster.view().connections.local === 1);
+    await sleep(systemClock, 10);
+    const { setImmediate } = globalThis;
+    globalThis.setImmediate = () => {};
+    await node.cluster.broadcast("first").finally(() => globalThis.setImmediate = setImmediate);
+    await node.cluster.broadcast("second");
+    await until("both messages have arrived", () => client.frames.length === 2);
+  } finally {
+    client.destroy();
+  }
 });
 
 test("a client whose authorize has to wait is checked in its own AsyncLocalStorage context", async () => {
