@@ -113,7 +113,7 @@ export class ClientChannels {
     }
     const subscribe = (channel: string): Promise<void> =>
       this.#closeIfFailed(this.#subscribeCounted(channel, false, 0));
-    void this.#startEach(inUrl, this.#rights.requests, SUBSCRIBE_STEPS, subscribe);
+    void this.#startEach(inUrl, this.#rights.requests, subscribe);
   }
 
   /**
@@ -123,13 +123,12 @@ export class ClientChannels {
   async #startEach<Item>(
     items: readonly Item[],
     share: TimeShare,
-    steps: number,
     start: (item: Item) => Promise<void>,
   ): Promise<void> {
     const results: Promise<void>[] = [];
     for (let at = 0; at < items.length; at += BATCH) {
       const batch = items.slice(at, at + BATCH);
-      const pause = this.#scheduler.admit("request", share, steps * batch.length);
+      const pause = this.#scheduler.admit("request", share, SUBSCRIBE_STEPS * batch.length);
       if (pause !== undefined) await pause;
       for (const item of batch) if (!this.#hasEnded) results.push(start(item));
     }
@@ -393,7 +392,6 @@ export class ClientChannels {
       await this.#startEach(
         due,
         this.#rights.rechecks,
-        JOIN_STEPS,
         ({ channel, wish }) => this.#enterOrRevoke(channel, wish),
       );
     }
