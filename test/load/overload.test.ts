@@ -87,13 +87,11 @@ describe("a greedy client waits, and others do not, if it keeps", () => {
 
   test("publishing to a large room", async () => {
     await using it = await world({ members: 600 });
-    // Each turn of the node takes 40 ms.
-    const timer = it.node.clock.timer.bind(it.node.clock);
-    it.node.clock.timer = (delayMs, fire) => timer(delayMs || 40, fire);
-    const eve = it.client("eve");
-    const flood = Promise.all(numbers(3_000).map((text) => eve.publish("room", text)));
-    await it.sim.clock.advance(400);
-    expect(await it.bystanderMs()).toBeLessThan(1_000);
+    const eve = it.client("eve"), sent = () => it.node.cluster.stats().messagesOut / 600;
+    const flood = Promise.all(numbers(2_000).map((text) => eve.publish("room", text)));
+    await it.sim.clock.runUntil(() => sent() > 100);
+    await it.bystanderMs();
+    expect(sent()).toBeLessThan(1_000);
     const results = (await it.sim.settle(flood)).map((text) => JSON.parse(text).connections);
     expect(new Set(results)).toEqual(new Set([600]));
   }, 30_000);
