@@ -228,11 +228,11 @@ describe("node lists that differ", () => {
     return { smaller, larger };
   }
 
-  test.each([[["a", "b", "c"]], [["a"]]])(
-    "the nodes of a larger, empty cluster join the cluster %j, which has data",
+  test.each(["a b c", "a"])(
+    "the nodes of a larger, empty cluster join the cluster %s, which has data",
     async (nodeIds) => {
       const sim = new SimRaft(9);
-      const { larger } = await meeting(sim, nodeIds, ["w", "x", "y", "z"]);
+      const { larger } = await meeting(sim, nodeIds.split(" "), ["w", "x", "y", "z"]);
       expect(await sim.settle((await sim.led()).map.set("k", "again"))).toBe(2);
       for (const node of larger) expect((await sim.settle(node.map.get("k")))?.revision).toBe(2);
       await sim.stop();
