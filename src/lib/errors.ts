@@ -13,13 +13,13 @@ export type ErrorCode =
   | "malformed"
   /** The target node is not connected, or the session with it ended during the call. */
   | "node-lost"
-  /** No node owns the connection. */
+  /** No node owns the connection, or the log does not exist. */
   | "not-found"
-  /** The connection closed, or the client cancelled the transfer. */
+  /** The connection or the log is closed, or the client cancelled the transfer. */
   | "closed"
   /** There is no Raft leader, or the leader could not be reached in time. Nothing was changed. */
   | "no-leader"
-  /** A watch on the replicated map needs old changes that are no longer stored. */
+  /** A watch on the replicated map, or a reader of a log, needs something that is no longer stored. */
   | "compacted"
   /** The deadline passed. */
   | "timeout"
@@ -36,7 +36,15 @@ export type ErrorCode =
   /** An npm package or a runtime feature is missing, or the other side does not support requests. */
   | "unsupported"
   /** The remote request handler threw an error. */
-  | "handler-failed";
+  | "handler-failed"
+  /** An append contradicts what its producer has appended before. Nothing was changed. */
+  | "conflict"
+  /** The log was closed as failed, so its end may be missing. */
+  | "producer-failed"
+  /** The store of the logs has reached its limit. Nothing was changed. */
+  | "store-full"
+  /** The store of the logs cannot be reached. Nothing was changed. */
+  | "unavailable";
 
 /** All error codes. A `Record` instead of an array, so that the compiler reports a missing code. */
 const ERROR_CODES: Readonly<Record<ErrorCode, true>> = {
@@ -57,6 +65,10 @@ const ERROR_CODES: Readonly<Record<ErrorCode, true>> = {
   "storage-failed": true,
   unsupported: true,
   "handler-failed": true,
+  conflict: true,
+  "producer-failed": true,
+  "store-full": true,
+  unavailable: true,
 };
 
 /**

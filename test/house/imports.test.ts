@@ -44,6 +44,9 @@ const BELOW_CLUSTER = [
   "client_protocol",
   "channel",
   "stream",
+  "log",
+  "log embedded",
+  "log redis",
   ...RAFT,
 ];
 
@@ -90,8 +93,19 @@ const ROOMS: readonly Room[] = [
     because: "belongs to the data plane, which must not depend on Raft",
   },
   {
+    room: "log",
+    may: ["lib", "load"],
+    because: "knows its stores only by their contract",
+  },
+  {
+    room: "log embedded",
+    may: ["lib", "load", "link", "log", "raft contract"],
+    because: "keeps logs in Raft, which it knows only by its contract",
+  },
+  { room: "log redis", may: ["lib", "load", "log"], because: "keeps logs in Redis" },
+  {
     room: "channel",
-    may: ["lib", "load", "link", "replica", "directory", "connection", "router", "client_protocol"],
+    may: ["lib", "load", "link", "replica", "directory", "connection", "router", "client_protocol", "log"],
     because: "belongs to the data plane, which must not depend on Raft",
   },
   {
@@ -139,7 +153,7 @@ const ROOMS: readonly Room[] = [
   },
   {
     room: "gateway",
-    may: ["lib", "load", "sockets", "channel", "client_protocol"],
+    may: ["lib", "load", "sockets", "channel", "log", "client_protocol"],
     types: ["cluster contract", "connection", "transport"],
     because: "serves one client, whatever has accepted its socket",
   },
@@ -152,6 +166,7 @@ const ROOMS: readonly Room[] = [
       "load",
       "connection",
       "channel",
+      "log",
       "cluster",
       "link",
       "transport",
@@ -268,9 +283,11 @@ function roomOf(file: string): string {
   if (file === "src/create_public.ts") return "create";
   if (file === "src/deprecated/options.ts") return "old options";
   if (file.startsWith("transports/")) return "transports";
-  if (/^src\/raft\/(contract|options)\.ts$/.test(file)) return "raft contract";
+  if (/^src\/raft\/(contract|options|annex)\.ts$/.test(file)) return "raft contract";
   const raftRoom = /^src\/raft\/(\w+)\//.exec(file)?.[1];
   if (raftRoom !== undefined) return `raft ${raftRoom}`;
+  const logRoom = /^src\/log\/(\w+)\//.exec(file)?.[1];
+  if (logRoom !== undefined) return `log ${logRoom}`;
   const [, first = "", second] = file.split("/");
   return second === undefined ? first.replace(/\.ts$/, "") : first;
 }

@@ -1,0 +1,35 @@
+/**
+ * An offset is a position in a log: an _era_ and a count of entries, 16 digits each, joined by an underscore. The count
+ * runs through the whole life of a log. A log begins a new era when it is created, and with its first entry after its
+ * store may have lost writes. Eras grow and are never repeated, so no two entries get the same offset.
+ *
+ * An era is about the Unix time in milliseconds times `ERAS_PER_MS`. A position has the era of the entry before it,
+ * and the position 0 has the log's first era.
+ */
+
+export const ERAS_PER_MS = 1_024;
+/** Stands for the beginning of any log. */
+export const ZERO_OFFSET = "0000000000000000_0000000000000000";
+export const OFFSET_LENGTH: number = ZERO_OFFSET.length;
+const DIGITS = 16;
+
+export function offsetOf(era: number, count: number): string {
+  return `${String(era).padStart(DIGITS, "0")}_${String(count).padStart(DIGITS, "0")}`;
+}
+
+export function isOffset(value: unknown): value is string {
+  return typeof value === "string" && /^[0-8]\d{15}_[0-8]\d{15}$/.test(value);
+}
+
+export function eraOf(offset: string): number {
+  return Number(offset.slice(0, DIGITS));
+}
+
+export function countOf(offset: string): number {
+  return Number(offset.slice(DIGITS + 1));
+}
+
+/** Returns the offset of the next entry, if that has the same era. */
+export function nextOffset(offset: string): string {
+  return offset.slice(0, DIGITS + 1) + String(countOf(offset) + 1).padStart(DIGITS, "0");
+}

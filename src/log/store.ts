@@ -1,0 +1,233 @@
+/**
+ * The contract of a log store. A store keeps named sequences of opaque entries. Each write is atomic, and the writes
+ * of one store object to one log take effect in the order of the calls. Callers validate names and sizes.
+ *
+ * A call that fails rejects with `timeout` if a write may have taken effect, and otherwise with `no-leader`,
+ * `unavailable`, `unsupported`, `backpressure`, `storage-failed` or `not-running`. No call waits for ever.
+ */
+import type { Unsubscribe } from "../lib/events.ts";
+
+/** How many producers a log remembers. It forgets the one that has not written for the longest time. */
+export const PRODUCERS_MAX = 2_048;
+/** A producer that names `previous` may be forgotten after this many milliseconds without a write. */
+export const PASSING_PRODUCER_MS = 300_000;
+/** How long a request to stop waits for its log to be created, in milliseconds. */
+export const EARLY_STOP_MS = 600_000;
+
+/** Which entries a log keeps. It drops its oldest entries to stay within all given limits, but never drops the newest for `bytes`. */
+export interface Retention {
+  /** The maximum number of entries. */
+  readonly entries?: number | undefined;
+  /** The maximum size of all entries, in bytes. */
+  readonly bytes?: number | undefined;
+  /** The maximum age of an entry, in milliseconds. */
+  readonly ageMs?: number | undefined;
+}
+
+export interface LogSettings {
+  readonly contentType: string;
+  /** The log is deleted when nobody has written to it or touched it for this many milliseconds. */
+  readonly ttlMs?: number | undefined;
+  /** The log is deleted at this time, in milliseconds since the Unix epoch. */
+  readonly expiresAt?: number | undefined;
+  /** An open log fails when it has got no entry for this many milliseconds since its creation or its last entry. */
+  readonly idleMs?: number | undefined;
+  readonly retain?: Retention | undefined;
+}
+
+export interface LogInfo extends LogSettings {
+  readonly state: "open" | "closed" | "failed";
+  /** Why the log has failed. Null in the other states. */
+  readonly failure: string | null;
+  /** The position before the oldest entry that is kept. */
+  readonly firstOffset: string;
+  /** The position after the newest entry. Equals `firstOffset` if no entry is kept. */
+  readonly lastOffset: string;
+  /** How many entries are kept, and their size in bytes. */
+  readonly entries: number;
+  readonly bytes: number;
+  /** In milliseconds since the Unix epoch. */
+  readonly createdAt: number;
+}
+
+/** The `failure` of a log whose `holdMs` has passed. */
+export const PRODUCER_LOST = "the node of its producer has stopped or was cut off";
+/** The `failure` of a log whose `idleMs` has passed. */
+export const PRODUCER_IDLE = "nothing was appended within its idleMs";
+
+/** Identifies an append, so that the store can recognize a repetition. */
+export interface ProducerMark {
+  readonly id: string;
+  readonly epoch: number;
+  readonly sequence: number;
+  /**
+   * The append is refused as a `gap` unless the producer's latest sequence in this epoch is at least this number. A
+   * producer or epoch that the log does not know counts as -1. Default: `sequence` - 1.
+   */
+  readonly previous?: number | undefined;
+  /** Any 32-bit number that stands for the content. The store only remembers it. */
+  readonly checksum: number;
+}
+
+/** Closes a log after the entries of the same write. A `failure` of null closes it in good order. */
+export interface Closing {
+  readonly failure: string | null;
+}
+
+/** Creates a log with its first entries. If the log exists, changes nothing, and the outcome is `exists`. */
+export interface Create {
+  readonly kind: "create";
+  readonly settings: LogSettings;
+  readonly entries: readonly Uint8Array[];
+  readonly close?: Closing | undefined;
+}
+
+/**
+ * Appends all entries or none. The first of these checks that fails gives the outcome:
+ * 1. `not-found`: there is no log, and no `settings`.
+ * 2. `fenced`: the log knows the producer with a higher epoch.
+ * 3. `duplicate`: the log knows the producer with this epoch, and with this or a higher sequence.
+ * 4. `closed`: the log is closed or has failed.
+ * 5. `wrong-type`: see `mediaType`.
+ * 6. `gap`: see `ProducerMark.previous`.
+ * 7. `out-of-order`: see `order`.
+ * 8. `full`: the store has no room, even if a log with `retain` drops all its earlier entries.
+ *
+ * A refused append changes nothing, and creates no log. One that is done counts as a write for `ttlMs`, even without entries.
+ */
+export interface Append {
+  readonly kind: "append";
+  readonly entries: readonly Uint8Array[];
+  /** If given, a missing log is created with these settings. */
+  readonly settings?: LogSettings | undefined;
+  /** Whether `settings` also replace those of an existing log. */
+  readonly replacesSettings?: boolean | undefined;
+  /** Must equal `mediaTypeOf()` of the log's content type. */
+  readonly mediaType?: string | undefined;
+  readonly producer?: ProducerMark | undefined;
+  /** Must sort after the `order` of all earlier appends to the log. Latin-1 text, compared by code points. */
+  readonly order?: string | undefined;
+  /**
+   * From now on, the open log fails if no append with `holdMs` follows within this many milliseconds. A store gives
+   * the full time again after it was out of service.
+   */
+  readonly holdMs?: number | undefined;
+  readonly close?: Closing | undefined;
+}
+
+export type Write =
+  | Create
+  | Append
+  /** Gives a log its full `ttlMs` again. The outcome is `done` or `not-found`. */
+  | { readonly kind: "touch" }
+  /** Sets `Slice.isStopRequested` until the log is deleted, even before it exists. The outcome is `done` or `full`. */
+  | { readonly kind: "stop" }
+  /** The outcome is `done` or `not-found`. */
+  | { readonly kind: "delete" };
+
+export const OUTCOMES = [
+  "done",
+  "exists",
+  "not-found",
+  "fenced",
+  "duplicate",
+  "closed",
+  "wrong-type",
+  "gap",
+  "out-of-order",
+  "full",
+] as const;
+
+export interface Written {
+  readonly outcome: typeof OUTCOMES[number];
+  /** The log's `lastOffset` after the write; "" if there is no log. */
+  readonly offset: string;
+  /** Whether the log is closed or has failed, after the write. */
+  readonly isClosed: boolean;
+  /**
+   * For `fenced`, `duplicate` and `gap`: the producer's latest append, if the log knows one. `offset` is the log's
+   * `lastOffset` after that append.
+   */
+  readonly producer?:
+    | Pick<ProducerMark, "epoch" | "sequence" | "checksum"> & { readonly offset: string }
+    | undefined;
+}
+
+export interface Query {
+  /** `forward` reads the oldest entries after `offset`. `backward` reads the newest entries whose offset sorts before it. */
+  readonly direction: "forward" | "backward";
+  /** Has the form of offset.ts. Default: before the oldest entry, or beyond the newest for `backward`. */
+  readonly offset?: string | undefined;
+  /** The maximum number of entries. May be 0. */
+  readonly limit: number;
+  /** The maximum size of the entries, in bytes. One entry is read even if it is longer. */
+  readonly bytesMax: number;
+  /**
+   * Whether the result must include every write that was acknowledged before the call, on any node. Otherwise, it
+   * includes at least the writes of this store object, and those that `watch` has reported.
+   */
+  readonly isFresh: boolean;
+}
+
+export interface StoredEntry {
+  /** The position after this entry. */
+  readonly offset: string;
+  /** When it was appended, in milliseconds since the Unix epoch. */
+  readonly time: number;
+  /** Must not be modified. */
+  readonly bytes: Uint8Array;
+}
+
+/** A consistent view of one log. */
+export interface Slice {
+  /** Undefined if the log does not exist. */
+  readonly info: LogInfo | undefined;
+  readonly isStopRequested: boolean;
+  /** Consecutive entries, oldest first in both directions. */
+  readonly entries: readonly StoredEntry[];
+  /**
+   * The position before `entries`; "" if there is no log. A backward query without an offset and with a `limit` of 0
+   * gives `lastOffset`.
+   */
+  readonly start: string;
+  /**
+   * Whether a forward query cannot continue at its `offset`: later entries were dropped, or the offset belongs to a
+   * deleted log or a lost tail, or was never given out. The slice then begins with the oldest entry whose offset sorts
+   * after it. A copy that is only behind the offset catches up before it answers.
+   */
+  readonly isCompacted: boolean;
+  /** A whole number below 10^15 that is equal on all nodes, and changes whenever this log may have lost writes. */
+  readonly generation: number;
+}
+
+export interface ListQuery {
+  readonly prefix: string;
+  readonly after: string;
+  readonly limit: number;
+}
+
+export interface LogStore {
+  /** Does not wait for a server or a leader. Rejects only if the configuration cannot work. */
+  start(): Promise<void>;
+  /** Rejects the pending and all later calls. Idempotent. */
+  stop(): Promise<void>;
+  /** The caller must not modify the entries afterwards. */
+  write(name: string, write: Write): Promise<Written>;
+  read(name: string, query: Query): Promise<Slice>;
+  /**
+   * Resolves with the first `limit` names that begin with `prefix` and sort after `after`, in order. Leaves out the
+   * names that begin with a slash, which hold the history of channels and users.
+   */
+  list(query: ListQuery): Promise<string[]>;
+  /**
+   * Calls `changed` some time after each change that a reader could see: entries, creation, closing, failure, a
+   * request to stop, deletion and expiry. This includes every change after this call, so read after it. Calls may be
+   * merged or needless. `changed` must not throw, and is never called during `watch()` itself.
+   */
+  watch(name: string, changed: () => void): Unsubscribe;
+}
+
+/** Returns a content type without its parameters, in lower case. */
+export function mediaTypeOf(contentType: string): string {
+  return (contentType.split(";", 1)[0] as string).trim().toLowerCase();
+}
