@@ -1,6 +1,7 @@
 /** The parts of Raft that the rest of a node uses: the node's view of the cluster, and the replicated map. */
 import type { Bytes } from "../lib/bytes.ts";
 import type { Emitter } from "../lib/events.ts";
+import type { Annex, AnnexHost } from "./annex.ts";
 
 export interface WaitOptions {
   /**
@@ -46,6 +47,8 @@ export interface RaftPart {
   /** What keeps the shared state from working on this node, without any names; undefined if nothing does. */
   readonly warning: string | undefined;
   view(): RaftView;
+  /** Makes Raft replicate `annex`, too. Must be called before `start()`. A witness has no annex. */
+  attach?(annex: Annex): AnnexHost;
   start(): Promise<void>;
   /** Hands over this node's duties before it stops. Never rejects. */
   leave(): Promise<void>;

@@ -11,6 +11,8 @@ import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
 import type { Lane, Links, LinkService, Session } from "../link/contract.ts";
 import { RAFT_PORT } from "../link/ports.ts";
+import type { Annex, AnnexDraft, AnnexHost } from "./annex.ts";
+import { annexHost } from "./annex_host.ts";
 import type {
   NodeKnowledge,
   RaftEvents,
@@ -20,14 +22,14 @@ import type {
   ReplicatedMap,
   WaitOptions,
 } from "./contract.ts";
-import type { Message } from "./core/types.ts";
+import type { Message, SnapshotMessage } from "./core/types.ts";
 import { LeaderDuties } from "./leader_duties.ts";
 import { Proposer } from "./map/proposer.ts";
 import { Reads } from "./map/reads.ts";
 import { NodeReplicatedMap } from "./map/replicated_map.ts";
 import type { CallContext } from "./map/waits.ts";
 import { Watches } from "./map/watches.ts";
-import { demandReadable, type RaftMember } from "./member/member.ts";
+import { demandReadable, openAnnex, type RaftMember } from "./member/member.ts";
 import { Pulse } from "./member/pulse.ts";
 import { patienceOf } from "./member/score.ts";
 import { membersWithout, needsUpgrade, stateCapabilities } from "./membership/capabilities.ts";
@@ -39,6 +41,7 @@ import { RAFT_NODE_DEFAULTS, type RaftNodeOptions, type Ticks, ticksOf, UNNAMED_
 import type { Expectation } from "./peers/identity.ts";
 import { PeerTable } from "./peers/peer_table.ts";
 import { Post } from "./peers/post.ts";
+import { decodeSnapshot } from "./storage/log_codec.ts";
 import { DISK_WARNING, Reopening } from "./storage/reopening.ts";
 import type { RaftStorage } from "./storage/storage.ts";
 import type { Records } from "./witness/records.ts";
@@ -96,6 +99,7 @@ export class RaftNode implements LinkService, RaftPart {
   readonly #requests: MemberRequests;
   readonly #majority: Majority;
   readonly #reopening: Reopening<RaftStorage>;
+  #annex: Annex | undefined;
   #witness: SharedWitness | undefined;
   /** The nodeId of the witness, if this node has learnt it from a greeting. */
   #unnamedWitness: string | undefined;
@@ -186,7 +190,7 @@ export class RaftNode implements LinkService, RaftPart {
       clock,
       logger,
       events: this.events,
-      open: () => context.openStorage(true),
+      open: async () => this.#checked(await context.openStorage(true)),
       use: (storage) => membership.open(storage),
     });
     links.register(RAFT_PORT, this);
@@ -203,16 +207,41 @@ export class RaftNode implements LinkService, RaftPart {
     this.#state = "running";
     const storage = await this.#context.openStorage(false);
     if (this.#isStopped()) return storage.close();
+    if (this.#annex !== undefined && storage.durable && storage.shelf === undefined) {
+      this.#context.links.greeting.capabilities.delete(this.#annex.capability);
+      this.#annex = undefined;
+    }
+    this.#membership.open(this.#checked(storage));
+    if (this.#context.witness !== undefined) this.#useWitness(this.#context.witness);
+    this.#pulse.start();
+    this.#schedule();
+  }
+
+  /** Loads the annex, and returns `storage`. Closes it and throws `malformed` if its content cannot be used. */
+  #checked(storage: RaftStorage): RaftStorage {
     try {
       demandReadable(storage);
+      if (this.#annex !== undefined) openAnnex(this.#annex, storage);
+      return storage;
     } catch (thrown) {
       storage.close();
       throw thrown;
     }
-    this.#membership.open(storage);
-    if (this.#context.witness !== undefined) this.#useWitness(this.#context.witness);
-    this.#pulse.start();
-    this.#schedule();
+  }
+
+  attach(annex: Annex): AnnexHost {
+    this.#annex = annex;
+    this.#context.links.greeting.capabilities.add(annex.capability);
+    return annexHost({
+      capability: annex.capability,
+      membership: this.#membership,
+      peers: this.#peers,
+      proposer: this.#proposer,
+      reads: this.#reads,
+      isRunning: () => this.#state === "running" && this.#annex === annex,
+      obstacle: () => this.#obstacle(),
+      demandCapability: (capability, action) => this.demandCapability(capability, action),
+    });
   }
 
   #useWitness(witness: string | (() => Records)): void {
@@ -383,14 +412,34 @@ export class RaftNode implements LinkService, RaftPart {
     const { active } = this.#membership;
     // Although peers are authenticated, a message is accepted only if `from` is the peer's own raftId.
     const isGenuine = this.#peers.identity(session)?.raftId === message.from;
-    if (isGenuine && active?.state.clusterId === clusterId) active.step(message);
+    if (isGenuine && active?.state.clusterId === clusterId) {
+      if (message.type === "snapshot" && this.#annex !== undefined && active.needsAnnexFor(message.snapshot)) {
+        const install = (draft: AnnexDraft | undefined): boolean => this.#install(session, active, message, draft);
+        return this.#membership.fetch.start(this.#annex, session, install);
+      }
+      active.step(message);
+    }
     this.#schedule();
     if (message.type !== "snapshot") return;
     // Installs the snapshot now, before any further message is handled.
     this.#work();
-    // The leader sends no entries until it gets this `snapshot-taken` frame. If the snapshot was not
-    // installed, the leader will send another one.
-    this.#post.frame(session, { kind: "snapshot-taken", raftId: message.to, index: message.snapshot.index });
+    this.#snapshotTaken(session, message);
+  }
+
+  /** Installs the snapshot of a fetched annex, in place of the older one in `message`. Returns whether it did. */
+  #install(session: Session, member: RaftMember, message: SnapshotMessage, draft?: AnnexDraft): boolean {
+    const isWanted = draft !== undefined && this.#state === "running" && this.#membership.active === member;
+    try {
+      return isWanted && member.install({ ...message, snapshot: decodeSnapshot(draft.snapshot) }, draft);
+    } finally {
+      this.#snapshotTaken(session, message);
+      this.#schedule();
+    }
+  }
+
+  /** The leader sends no entries until it gets this frame. If the snapshot was not installed, it sends another one. */
+  #snapshotTaken(session: Session, { to, snapshot }: SnapshotMessage): void {
+    this.#post.frame(session, { kind: "snapshot-taken", raftId: to, index: snapshot.index });
   }
 
   // --- Work ---
@@ -461,6 +510,7 @@ export class RaftNode implements LinkService, RaftPart {
     this.#reads.retry(electionTimeoutMs);
     const { active } = this.#membership;
     if (active?.leads === true) this.#duties.attend(active);
+    this.#annex?.beat(active?.leads === true);
     this.#schedule();
   }
 
@@ -474,6 +524,7 @@ export class RaftNode implements LinkService, RaftPart {
       this.#schedule();
     };
     return {
+      annex: () => this.#annex,
       send: (message) => this.#send(message),
       applied: (applied) => {
         this.#proposer.applied(applied);

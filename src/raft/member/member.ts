@@ -4,12 +4,13 @@
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { randomBelow } from "../../lib/random.ts";
+import type { Annex, AnnexCommand, AnnexDraft } from "../annex.ts";
 import type { RaftRole } from "../contract.ts";
 import { memberIds } from "../core/configuration.ts";
 import { voterIds } from "../core/quorum.ts";
 import { RawNode } from "../core/raw_node.ts";
 import { payloadBytes } from "../core/size.ts";
-import type { ConfState, Entry, Message, RaftId, Snapshot } from "../core/types.ts";
+import type { ConfState, Entry, Message, RaftId, Snapshot, SnapshotMessage } from "../core/types.ts";
 import { NO_ID } from "../core/types.ts";
 import type { Ticks } from "../options.ts";
 import { hasUnknownCommand, isFromApplication } from "../state/commands.ts";
@@ -24,6 +25,8 @@ const SNAPSHOT_BYTES = 4 * 1_048_576;
 /** How many entries before a snapshot stay in the log, for followers that are slightly behind. */
 const KEPT_ENTRIES = 2_048;
 const KEPT_BYTES = 2 * 1_048_576;
+/** How many bytes of entries stay in the log at most, for a peer that is fetching the annex. */
+const LENT_BYTES = 64 * 1_048_576;
 /** Maximum bytes of entries in one append, so that the message fits into a datagram. */
 const MESSAGE_BYTES_MAX = 32_768;
 /**
@@ -34,6 +37,7 @@ const INFLIGHT_BYTES_MAX = 1_048_576;
 
 /** The callbacks that a node provides to its Raft member. */
 export interface MemberHost {
+  annex(): Annex | undefined;
   send(message: Message): void;
   /** Called after each applied command. */
   applied(applied: Applied): void;
@@ -70,6 +74,8 @@ export class RaftMember {
   #applied: number;
   #entriesSince = 0;
   #bytesSince = 0;
+  /** The annex for the snapshot that the core is being offered. */
+  #draft: AnnexDraft | undefined;
 
   /**
    * Starts the member whose data are in `storage`, which must belong to a cluster. Throws `malformed` if the
@@ -192,6 +198,24 @@ export class RaftMember {
     this.raw.step(message);
   }
 
+  /** Whether this member can install a leader's snapshot only together with the leader's annex. */
+  needsAnnexFor({ index, term, data }: Snapshot): boolean {
+    if (index <= this.raw.status().commit || this.raw.termAt(index) === term) return false;
+    return annexIndexOf(data) > this.#state.annexIndex;
+  }
+
+  /** Like `step()` and `work()`, for a snapshot and its annex. Returns whether they were installed. */
+  install(message: SnapshotMessage, draft: AnnexDraft): boolean {
+    this.step(message);
+    this.#draft = draft;
+    try {
+      this.work();
+      return this.#draft === undefined;
+    } finally {
+      this.#draft = undefined;
+    }
+  }
+
   /**
    * Writes, sends and applies everything that the core has ready. Storage errors propagate. After such an
    * error this member must stop; it has sent no message that depends on the failed write.
@@ -206,6 +230,11 @@ export class RaftMember {
         (message) => this.#mayPrecede(message),
       );
       for (const message of early) this.#host.send(message);
+      if (ready.snapshot !== undefined) {
+        if (this.#draft === undefined) this.#host.annex()?.save(true);
+        else this.#draft.install();
+        this.#draft = undefined;
+      }
       this.storage.write(ready);
       if (ready.snapshot !== undefined) this.#restore(ready.snapshot);
       for (const entry of ready.committedEntries) this.#apply(entry);
@@ -213,24 +242,28 @@ export class RaftMember {
       for (const { context, index } of ready.readStates) this.#host.readable(context, index);
       this.raw.advance();
     }
+    this.#host.annex()?.save(false);
     this.#compact();
   }
 
   /**
    * Returns a copy of the state with all log entries applied, including those not known to be committed. A
-   * re-formed cluster starts from this copy, because the old cluster may have committed these entries.
+   * re-formed cluster starts from this copy, because the old cluster may have committed these entries. `rest` has
+   * the commands that the annex must apply to match the copy.
    */
-  wholeState(): { state: ReplicatedState; term: number; index: number } {
+  wholeState(): { state: ReplicatedState; term: number; index: number; rest: AnnexCommand[] } {
+    const rest: AnnexCommand[] = [];
     const { lastIndex } = this.raw.status(), state = ReplicatedState.restore(this.#state.snapshot());
     for (let applied = this.#applied; applied < lastIndex;) {
       const entries = this.storage.entries(applied + 1, lastIndex + 1, SNAPSHOT_BYTES) ?? [];
       if (entries.length === 0) break;
       for (const entry of entries) {
-        if (entry.type === "normal") state.apply(entry.index, entry.data);
+        const command = entry.type === "normal" && forAnnex(entry.index, state.apply(entry.index, entry.data));
+        if (command) rest.push(command);
         applied = entry.index;
       }
     }
-    return { state, term: this.raw.termAt(lastIndex) ?? 0, index: lastIndex };
+    return { state, term: this.raw.termAt(lastIndex) ?? 0, index: lastIndex, rest };
   }
 
   /** Returns the current state as a snapshot for a new member. */
@@ -268,9 +301,10 @@ export class RaftMember {
       return;
     }
     this.#bytesSince += entry.data.byteLength;
-    if (entry.data.byteLength > 0) {
-      this.#host.applied(this.#state.apply(entry.index, entry.data));
-    }
+    if (entry.data.byteLength === 0) return;
+    const applied = this.#state.apply(entry.index, entry.data), command = forAnnex(entry.index, applied);
+    if (command !== undefined) this.#host.annex()?.apply(command);
+    this.#host.applied(applied);
   }
 
   #compact(): void {
@@ -282,23 +316,53 @@ export class RaftMember {
     const term = this.raw.termAt(index);
     if (term === undefined) return;
     const snapshot = { index, term, confState: this.#confState, data: this.#state.snapshot() };
-    this.storage.compact(snapshot, this.#dispensable(index));
+    const annex = this.#host.annex();
+    annex?.save(true);
+    const through = Math.min(
+      this.#dispensable(index, index + 1 - KEPT_ENTRIES, KEPT_BYTES),
+      this.#dispensable(index, Math.min(annex?.lentAt ?? index, index) + 1, LENT_BYTES),
+    );
+    this.storage.compact(snapshot, through);
   }
 
   /**
-   * The index up to which entries can be dropped. Later entries are kept for followers that are slightly
-   * behind.
+   * The index up to which entries can be dropped. The entries from `wanted` to `index` are kept for followers that
+   * are behind, or the newest `bytesMax` of them.
    */
-  #dispensable(index: number): number {
-    const first = this.storage.firstIndex(), from = Math.max(first, index + 1 - KEPT_ENTRIES);
+  #dispensable(index: number, wanted: number, bytesMax: number): number {
+    const first = this.storage.firstIndex(), from = Math.max(first, wanted);
     let keptBytes = 0, last = from - 1;
     for (const entry of this.storage.entries(from, index + 1, Infinity)?.reverse() ?? []) {
       keptBytes += payloadBytes(entry);
-      if (keptBytes <= KEPT_BYTES) continue;
+      if (keptBytes <= bytesMax) continue;
       last = entry.index;
       break;
     }
     return last;
+  }
+}
+
+/** Returns the command for the annex, if the state has just executed one. */
+function forAnnex(index: number, { envelope, result, repeated }: Applied): AnnexCommand | undefined {
+  if (envelope?.command.kind !== "annex" || repeated || result?.kind !== "done") return undefined;
+  return { index, data: envelope.command.data };
+}
+
+/** Returns the `annexIndex` of an encoded state. Throws `malformed`. */
+export function annexIndexOf(state: Uint8Array): number {
+  return ReplicatedState.restore(state).annexIndex;
+}
+
+/** Loads the annex from `storage`. Throws `malformed` if it lacks what the stored snapshot needs. */
+export function openAnnex(annex: Annex, storage: RaftStorage): void {
+  try {
+    annex.open(storage.shelf);
+    const snapshot = storage.snapshot();
+    if (snapshot === undefined || annex.applied >= annexIndexOf(snapshot.data)) return;
+    throw new FlotillaError("malformed", "they are older than the snapshot");
+  } catch (cause) {
+    const why = `they are damaged (${reasonOf(cause)}): move the node's files away, and it copies them from a peer`;
+    throw new FlotillaError("malformed", `cannot use the logs in dataDir: ${why}`, { cause });
   }
 }
 

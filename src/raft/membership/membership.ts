@@ -7,8 +7,10 @@ import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Session } from "../../link/contract.ts";
+import type { Annex, AnnexDraft } from "../annex.ts";
 import type { RaftId, Snapshot } from "../core/types.ts";
-import { type MemberHolder, type MemberHost, RaftMember } from "../member/member.ts";
+import { AnnexFetch } from "../member/annex_fetch.ts";
+import { annexIndexOf, type MemberHolder, type MemberHost, RaftMember } from "../member/member.ts";
 import type { Ticks } from "../options.ts";
 import type { Plan, RaftFrame } from "../peers/frames.ts";
 import type { Expectation, Identity } from "../peers/identity.ts";
@@ -72,6 +74,7 @@ export interface MembershipContext {
 }
 
 export class Membership implements MemberHolder {
+  readonly fetch: AnnexFetch;
   readonly #context: MembershipContext;
   readonly #founder: Founder;
   readonly #invitations: Invitations;
@@ -114,6 +117,7 @@ export class Membership implements MemberHolder {
       send: (to, frame) => this.#send(to, frame),
       form: (plan) => this.#form(plan),
     });
+    this.fetch = new AnnexFetch(logger, (thrown) => this.storageFailed(thrown));
     this.#invitations = new Invitations(this, context);
   }
 
@@ -215,7 +219,7 @@ export class Membership implements MemberHolder {
         this.#founder.withdrawn(nodeId, frame.clusterId);
         break;
       case "welcome":
-        this.#welcomed(nodeId, frame);
+        this.#welcomed(session, frame);
         break;
       case "retire":
         this.#retired(nodeId, frame);
@@ -321,30 +325,41 @@ export class Membership implements MemberHolder {
     peers.identified(session, identity);
   }
 
-  /** Handles a `welcome` frame, which tells this node that it has been added to the sender's cluster. */
-  #welcomed(nodeId: string, frame: RaftFrame & { kind: "welcome" }): void {
-    const storage = this.#storage;
-    if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return;
+  /**
+   * Handles a `welcome` frame, which tells this node that it has been added to the sender's cluster. If the cluster
+   * has an annex, fetches it first, and is called again with the `draft`. Returns whether this node has joined.
+   */
+  #welcomed(session: Session, frame: RaftFrame & { kind: "welcome" }, draft?: AnnexDraft): boolean {
+    const storage = this.#storage, { nodeId } = session, annex = this.#context.host.annex();
+    if (storage === undefined || !this.#founder.mayJoin(frame.clusterId)) return false;
     // After its removal from a cluster, this node ignores `welcome` frames until it restarts. The exception
     // is a welcome to a new cluster that this node has agreed to form.
-    if (this.#removed && !this.#founder.agreedTo(frame.clusterId)) return;
-    if (storage.clusterId === frame.clusterId || this.#suspended !== undefined) return;
+    if (this.#removed && !this.#founder.agreedTo(frame.clusterId)) return false;
+    if (storage.clusterId === frame.clusterId || this.#suspended !== undefined) return false;
     let snapshot: Snapshot;
     try {
       snapshot = readWelcome(frame, storage.raftId);
     } catch (thrown) {
       this.#context.logger.warn("ignored an invalid welcome", { from: nodeId, reason: reasonOf(thrown) });
-      return;
+      return false;
     }
     if (storage.clusterId !== undefined) {
       // This node switches only to a cluster that was re-formed from its current cluster. In addition, the
       // received snapshot must be at least as up to date as this node's log.
       const ours = endOf(this.identity()), theirs = { term: snapshot.term, index: snapshot.index };
-      if (!frame.lineage.includes(storage.clusterId) || compareEnds(ours, theirs) > 0) return;
+      if (!frame.lineage.includes(storage.clusterId) || compareEnds(ours, theirs) > 0) return false;
     }
-    this.#begin(frame.clusterId, snapshot);
-    if (this.#suspended !== undefined) return;
-    this.#context.logger.info("joined a cluster", { cluster: frame.clusterId, by: nodeId });
+    if (annex !== undefined && draft === undefined && annexIndexOf(snapshot.data) > 0) {
+      const join = (fetched: AnnexDraft | undefined): boolean =>
+        fetched !== undefined && this.#welcomed(session, { ...frame, snapshot: fetched.snapshot }, fetched);
+      this.fetch.start(annex, session, join);
+      return false;
+    }
+    this.#begin(frame.clusterId, snapshot, () => draft === undefined ? annex?.clear() : draft.install());
+    if (this.#suspended === undefined) {
+      this.#context.logger.info("joined a cluster", { cluster: frame.clusterId, by: nodeId });
+    }
+    return true;
   }
 
   /** Handles a `retire` frame, which says that this node's raftId is not a member any more. */
@@ -379,6 +394,7 @@ export class Membership implements MemberHolder {
   #startOver(reason: string): void {
     this.#leave(reason);
     try {
+      this.#context.host.annex()?.clear();
       this.#storage?.reset();
     } catch (thrown) {
       return this.storageFailed(thrown);
@@ -447,6 +463,7 @@ export class Membership implements MemberHolder {
     this.#begin(
       clusterId,
       foundingSnapshot(plan, records, clock.wallTime(), former, capabilities, isRecovery),
+      (annex) => former === undefined ? annex.clear() : annex.reform(former.wholeState().rest),
     );
     if (this.#storage?.clusterId !== clusterId) return false;
     logger.info("formed a cluster", {
@@ -479,13 +496,14 @@ export class Membership implements MemberHolder {
     return { raftId, nodeId, publicUrl, incarnation, status: draining ? "draining" : "up", witness: false };
   }
 
-  /** Becomes a member of `clusterId`, with the state of `snapshot`. */
-  #begin(clusterId: string, snapshot: Snapshot): void {
-    const storage = this.#storage;
+  /** Becomes a member of `clusterId`, with the state of `snapshot`. `prepare` makes the annex match it. */
+  #begin(clusterId: string, snapshot: Snapshot, prepare: (annex: Annex) => void): void {
+    const storage = this.#storage, annex = this.#context.host.annex();
     if (storage === undefined) return;
     if (this.#member !== undefined) this.#context.host.left("the cluster was re-formed");
     this.#founder.reset();
     try {
+      if (annex !== undefined) prepare(annex);
       storage.begin(clusterId, snapshot);
     } catch (thrown) {
       return this.storageFailed(thrown);

@@ -62,7 +62,9 @@ export type Command =
   /** Sent by the leader when a raftId has left the configuration for good. */
   | { readonly kind: "remove-member"; readonly raftId: number }
   /** Sent by the leader when all members have a capability (../membership/capabilities.ts). */
-  | { readonly kind: "enable"; readonly capability: string };
+  | { readonly kind: "enable"; readonly capability: string }
+  /** A command for the annex (../annex.ts). The state only notes the index of its entry. */
+  | { readonly kind: "annex"; readonly data: Uint8Array };
 
 /** A command, with the session and sequence number used to deduplicate retries. */
 export interface Envelope {
@@ -97,10 +99,11 @@ const COMMAND: Codec<Command> = union("kind", {
   "set-member": { member: MEMBER },
   "remove-member": { raftId: RAFT_ID },
   enable: { capability: CAPABILITY },
+  annex: { data: BYTES },
 });
 
 /** How many kinds `COMMAND` has. */
-const KINDS = 11;
+const KINDS = 12;
 
 const ENVELOPE = checked(
   record<Envelope>({

@@ -58,6 +58,9 @@ export function execute(parts: Parts, index: number, command: Command): Effect {
     case "enable":
       parts.capabilities.add(command.capability);
       return done(parts);
+    case "annex":
+      parts.annexIndex = index;
+      return done(parts);
   }
 }
 

@@ -2,7 +2,7 @@
 import { equalBytes } from "../../lib/bytes.ts";
 import { utf8Length } from "../../lib/codec/utf8_length.ts";
 import { ITEM_BYTES } from "./limits.ts";
-import { OrderedKeys } from "./ordered_keys.ts";
+import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
 
 /** A stored value. Every reader gets the same bytes, so they must not be modified. */
 export interface StoredValue {

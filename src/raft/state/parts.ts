@@ -14,6 +14,8 @@ export interface Parts {
   readonly members: Members;
   /** The capabilities that the leader has enabled, oldest first. */
   readonly capabilities: Set<string>;
+  /** The index of the last command for the annex; 0 if there was none. */
+  annexIndex: number;
 }
 
 /** Returns the number of bytes that count towards `STATE_BYTES_MAX`. */

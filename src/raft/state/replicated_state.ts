@@ -85,6 +85,7 @@ export class ReplicatedState {
       sessions: new Sessions(),
       members,
       capabilities: new Set(formation.capabilities),
+      annexIndex: 0,
     });
   }
 
@@ -107,6 +108,11 @@ export class ReplicatedState {
     return this.#parts.capabilities;
   }
 
+  /** The index of the last command for the annex; 0 if there was none. */
+  get annexIndex(): number {
+    return this.#parts.annexIndex;
+  }
+
   /** The map's revision. It starts at 0 and every change of the map raises it by one. */
   get revision(): number {
     return this.#parts.values.revision;
@@ -126,11 +132,11 @@ export class ReplicatedState {
   }
 
   /**
-   * Whether a key was ever written or a lease ever granted, in this cluster or one that it was re-formed
-   * from.
+   * Whether a key or a log was ever written or a lease ever granted, in this cluster or one that it was
+   * re-formed from.
    */
   get hasUserData(): boolean {
-    return this.revision > 0 || this.#parts.leases.everGranted;
+    return this.revision > 0 || this.#parts.leases.everGranted || this.annexIndex > 0;
   }
 
   /**

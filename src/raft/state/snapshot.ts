@@ -87,24 +87,31 @@ export interface SnapshotFields {
   readonly members: readonly MemberRecord[];
   readonly removedMembers: readonly number[];
   readonly capabilities: readonly string[];
+  readonly annexIndex?: number;
 }
 
-const FORMAT = whole("the format of a snapshot", 1, 2);
+const FORMAT = whole("the format of a snapshot", 1, 3);
+const ANNEX_INDEX = whole("the index of a command", 1);
 const CAPABILITIES = list(CAPABILITY);
 
-/** Format 2 appends the capabilities. A state without any has format 1, which earlier releases can read. */
+/**
+ * Format 2 appends the capabilities, and format 3 also `annexIndex`. A state has the lowest format that holds it, so
+ * that earlier releases can read it.
+ */
 const SNAPSHOT: Codec<SnapshotFields> = {
   write: (writer, fields) => {
-    const format = fields.capabilities.length === 0 ? 1 : 2;
+    const { annexIndex = 0 } = fields;
+    const format = annexIndex > 0 ? 3 : fields.capabilities.length > 0 ? 2 : 1;
     FORMAT.write(writer, format);
     COMMON.write(writer, fields);
-    if (format === 2) CAPABILITIES.write(writer, fields.capabilities);
+    if (format >= 2) CAPABILITIES.write(writer, fields.capabilities);
+    if (format === 3) ANNEX_INDEX.write(writer, annexIndex);
   },
   read: (reader) => {
     const format = FORMAT.read(reader), common = COMMON.read(reader);
-    const capabilities = format === 2 ? CAPABILITIES.read(reader) : [];
-    demand(format === 1 || capabilities.length > 0, "an empty list of capabilities");
-    return { ...common, capabilities };
+    const capabilities = format >= 2 ? CAPABILITIES.read(reader) : [];
+    demand(format !== 2 || capabilities.length > 0, "an empty list of capabilities");
+    return { ...common, capabilities, annexIndex: format === 3 ? ANNEX_INDEX.read(reader) : 0 };
   },
 };
 
@@ -131,13 +138,14 @@ export function encodeSnapshot(parts: Parts): Bytes {
     members: [...members.all()],
     removedMembers: [...members.removed()],
     capabilities: [...capabilities],
+    annexIndex: parts.annexIndex,
   });
 }
 
 /** Decodes a snapshot. Throws `malformed` for bytes that `encodeSnapshot()` would not write. */
 export function decodeSnapshot(bytes: Uint8Array): Parts {
   const read = decode(SNAPSHOT, bytes, "a snapshot");
-  const { clusterId, lineage, revision, lastToken, everGranted } = read;
+  const { clusterId, lineage, revision, lastToken, everGranted, annexIndex = 0 } = read;
   demand(lineage.length <= LINEAGE_MAX, `a lineage of ${lineage.length} clusters`);
 
   demandAscending(read.values.map((each) => each.revision), revision, "revisions of keys");
@@ -168,7 +176,7 @@ export function decodeSnapshot(bytes: Uint8Array): Parts {
   const capabilities = new Set(read.capabilities);
   demand(capabilities.size === read.capabilities.length, "the same capability twice");
 
-  const parts = { clusterId, lineage, values, leases, sessions, members, capabilities };
+  const parts = { clusterId, lineage, values, leases, sessions, members, capabilities, annexIndex };
   const stateBytes = stateBytesOf(parts);
   demand(stateBytes <= STATE_BYTES_MAX, `${stateBytes} bytes of state`);
   return parts;

@@ -13,7 +13,7 @@ import type { Random } from "../../lib/random.ts";
 import { demandDatabase, demandNoOrphan, demandRoom, fileNameOf, preparedPath } from "./sqlite_file.ts";
 import { type Connect, SqliteKeeper } from "./sqlite_keeper.ts";
 import { migrate } from "./sqlite_migration.ts";
-import { APPLICATION_ID, createMember, FORMAT, readMember } from "./sqlite_tables.ts";
+import { APPLICATION_ID, createMember, readMember, SHELF_FORMAT } from "./sqlite_tables.ts";
 import { MirroredStorage, type RaftStorage } from "./storage.ts";
 import { drawRaftId, memberWith, type StoredMember } from "./stored_member.ts";
 
@@ -178,14 +178,17 @@ function loadMember(db: DatabaseSync, nodeId: string, random: Random): StoredMem
     throw new FlotillaError("invalid-option", "it is a database of another application");
   }
   const format = numberOf(db, "user_version");
-  if (format < 1 || format > FORMAT) {
+  if (format < 1 || format > SHELF_FORMAT) {
     throw new FlotillaError(
       "invalid-option",
-      `it has format ${format}, but this version of Flotilla reads formats 1 to ${FORMAT}: start the release that wrote it`,
+      `it has format ${format}, but this version of Flotilla reads formats 1 to ${SHELF_FORMAT}: start the release that wrote it`,
     );
   }
-  const check = db.prepare("PRAGMA quick_check(1)").get()?.["quick_check"];
-  if (check !== "ok") throw new FlotillaError("malformed", `SQLite reports damage: ${String(check)}`);
+  // A shelf may have gigabytes, and has checksums of its own.
+  for (const scope of format === SHELF_FORMAT ? ["member", "entry", "snapshot"] : ["1"]) {
+    const check = db.prepare(`PRAGMA quick_check(${scope})`).get()?.["quick_check"];
+    if (check !== "ok") throw new FlotillaError("malformed", `SQLite reports damage: ${String(check)}`);
+  }
   const { nodeId: owner, member } = readMember(db);
   if (owner !== nodeId) {
     throw new FlotillaError("invalid-option", `it belongs to node ${shown(owner)}, not to ${shown(nodeId)}`);

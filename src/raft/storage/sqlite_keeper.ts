@@ -3,9 +3,11 @@ import { existsSync } from "node:fs";
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 import { FlotillaError, reasonOf } from "../../lib/errors.ts";
 import type { Logger } from "../../lib/logger.ts";
+import type { Shelf } from "../annex.ts";
 import type { HardState, Snapshot } from "../core/types.ts";
 import { encodeEntry, encodeSnapshot } from "./log_codec.ts";
 import { asidePath, writeWhole } from "./sqlite_file.ts";
+import { SqliteShelf } from "./sqlite_shelf.ts";
 import { copyMember } from "./sqlite_tables.ts";
 import type { Keeper, Writable } from "./storage.ts";
 import type { StoredMember } from "./stored_member.ts";
@@ -14,6 +16,7 @@ import type { StoredMember } from "./stored_member.ts";
 export type Connect = (path: string) => DatabaseSync;
 
 export class SqliteKeeper implements Keeper {
+  readonly shelf: Shelf;
   readonly #db: DatabaseSync;
   readonly #path: string;
   readonly #connect: Connect;
@@ -29,6 +32,7 @@ export class SqliteKeeper implements Keeper {
   #stored: HardState | undefined;
   #wanted: HardState | undefined;
   #failed = false;
+  #inTransaction = false;
 
   /**
    * `db` must be open and locked, and its commits durable. `hardState`: the hard state that the database
@@ -53,6 +57,10 @@ export class SqliteKeeper implements Keeper {
     this.#setHardState = db.prepare("UPDATE member SET term = ?, vote = ?, commit_index = ?");
     this.#setOffset = db.prepare("UPDATE member SET offset_index = ?, offset_term = ?");
     this.#setIdentity = db.prepare("UPDATE member SET raft_id = ?, cluster_id = ?");
+    this.shelf = new SqliteShelf(path, db, {
+      add: (change) => this.#add("write logs", change),
+      commit: () => this.#commit("write logs", this.#wanted, () => undefined),
+    });
   }
 
   /**
@@ -106,7 +114,7 @@ export class SqliteKeeper implements Keeper {
 
   close(): void {
     try {
-      if (!this.#failed && this.#wanted !== this.#stored) {
+      if (!this.#failed && !this.#inTransaction && this.#wanted !== this.#stored) {
         this.#commit("close", this.#wanted, () => undefined);
       }
       this.#db.close();
@@ -121,18 +129,27 @@ export class SqliteKeeper implements Keeper {
 
   /** Runs `change` in a transaction that also stores `hardState`. */
   #commit(action: string, hardState: HardState | undefined, change: () => void): void {
-    this.#demandUsable(action);
-    try {
-      this.#db.exec("BEGIN IMMEDIATE");
+    this.#add(action, () => {
       change();
       if (hardState !== this.#stored) {
         this.#setHardState.run(hardState?.term ?? null, hardState?.vote ?? null, hardState?.commit ?? null);
       }
       this.#db.exec("COMMIT");
+    });
+    this.#inTransaction = false;
+    this.#stored = this.#wanted = hardState;
+  }
+
+  /** Runs `change` in the open transaction, and opens one if there is none. */
+  #add<Result>(action: string, change: () => Result): Result {
+    this.#demandUsable(action);
+    try {
+      if (!this.#inTransaction) this.#db.exec("BEGIN IMMEDIATE");
+      this.#inTransaction = true;
+      return change();
     } catch (cause) {
       throw this.#failure(action, cause);
     }
-    this.#stored = this.#wanted = hardState;
   }
 
   /**

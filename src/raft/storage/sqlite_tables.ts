@@ -14,6 +14,8 @@ export const APPLICATION_ID = 0x466c6f74;
  * has the first or the second format; sqlite_migration.ts tells them apart.
  */
 export const FORMAT = 2;
+/** The format of a file that also has the tables of sqlite_shelf.ts, with the encodings of src/log/embedded. */
+export const SHELF_FORMAT = 3;
 
 /** Only the file of a witness process has this table. */
 export const RECORD_TABLE =

@@ -37,7 +37,7 @@ export class OrderedKeys {
    * Returns, in order, up to `limit` keys that start with `prefix` and are greater than `after`. The first
    * call builds the sorted index from `all`, so `all` must contain every key.
    */
-  page(all: ReadonlyMap<string, unknown>, prefix: string, after: string, limit: number): string[] {
+  page(all: { keys(): Iterable<string> }, prefix: string, after: string, limit: number): string[] {
     const blocks = this.#blocks ??= inBlocks([...all.keys()].sort());
     const from = after > prefix ? after : prefix;
     const page: string[] = [];

@@ -1,0 +1,148 @@
+/** The encodings of writes and their results. Those of writes and settings are stored, so they must never change. */
+import {
+  BYTES,
+  type Codec,
+  FLAG,
+  list,
+  nullable,
+  oneOf,
+  record,
+  union,
+  whole,
+} from "../../lib/codec/codec.ts";
+import {
+  type Closing,
+  type LogInfo,
+  type LogSettings,
+  OUTCOMES,
+  type ProducerMark,
+  type Query,
+  type Retention,
+  type Slice,
+  type StoredEntry,
+  type Write,
+  type Written,
+} from "../store.ts";
+
+/**
+ * A write, or the leader's reminder to apply what is due in a log. The log fails if `heldAt` still is the index of its
+ * latest append with `holdMs`.
+ */
+export type Change = Write | { readonly kind: "expire"; readonly heldAt: number };
+
+export interface NamedChange {
+  readonly name: string;
+  readonly change: Change;
+}
+
+/** What the store may hold. */
+export interface Capacity {
+  /** For the entries of all logs. */
+  readonly bytesMax: number;
+  /** For what stays in memory of each log, even with a disk. */
+  readonly headBytesMax: number;
+}
+
+/** One command in Raft's log. It carries the proposer's time and limits, so that all nodes decide alike. */
+export interface Batch extends Capacity {
+  /** A random number, by which the proposer recognizes its batch. */
+  readonly id: number;
+  readonly time: number;
+  readonly changes: readonly NamedChange[];
+}
+
+export const NUMBER: Codec<number> = whole("a number", 0);
+export const TEXT: Codec<string> = {
+  write: (writer, value) => writer.text(value),
+  read: (reader) => reader.text(Infinity, 0),
+};
+export const STATE: Codec<LogInfo["state"]> = oneOf("state", ["open", "closed", "failed"]);
+/** A whole number from -1. */
+const PREVIOUS: Codec<number> = {
+  write: (writer, value) => writer.varint(value + 1),
+  read: (reader) => reader.varint() - 1,
+};
+
+export function optional<Value>(codec: Codec<Value>): Codec<Value | undefined> {
+  return {
+    write: (writer, value) => {
+      FLAG.write(writer, value !== undefined);
+      if (value !== undefined) codec.write(writer, value);
+    },
+    read: (reader) => FLAG.read(reader) ? codec.read(reader) : undefined,
+  };
+}
+
+const LIMIT = optional(NUMBER);
+const SETTINGS_FIELDS = {
+  contentType: TEXT,
+  ttlMs: LIMIT,
+  expiresAt: LIMIT,
+  idleMs: LIMIT,
+  retain: optional(record<Retention>({ entries: LIMIT, bytes: LIMIT, ageMs: LIMIT })),
+};
+export const SETTINGS: Codec<LogSettings> = record<LogSettings>(SETTINGS_FIELDS);
+const CLOSE = optional(record<Closing>({ failure: nullable(TEXT) }));
+const MARK = { epoch: NUMBER, sequence: NUMBER, checksum: NUMBER };
+
+export const CHANGES: Codec<readonly NamedChange[]> = list(record<NamedChange>({
+  name: TEXT,
+  change: union<Change, "kind">("kind", {
+    append: {
+      entries: list(BYTES),
+      settings: optional(SETTINGS),
+      replacesSettings: optional(FLAG),
+      mediaType: optional(TEXT),
+      producer: optional(record<ProducerMark>({ id: TEXT, ...MARK, previous: optional(PREVIOUS) })),
+      order: optional(TEXT),
+      holdMs: LIMIT,
+      close: CLOSE,
+    },
+    create: { settings: SETTINGS, entries: list(BYTES), close: CLOSE },
+    touch: {},
+    stop: {},
+    delete: {},
+    expire: { heldAt: NUMBER },
+  }),
+}));
+
+export const BATCH: Codec<Batch> = record<Batch>({
+  id: NUMBER,
+  time: NUMBER,
+  bytesMax: NUMBER,
+  headBytesMax: NUMBER,
+  changes: CHANGES,
+});
+
+export const WRITTEN: Codec<Written> = record<Written>({
+  outcome: oneOf("outcome", OUTCOMES),
+  offset: TEXT,
+  isClosed: FLAG,
+  producer: optional(record({ ...MARK, offset: TEXT })),
+});
+
+export const QUERY: Codec<Query> = record<Query>({
+  direction: oneOf("direction", ["forward", "backward"]),
+  offset: optional(TEXT),
+  limit: NUMBER,
+  bytesMax: NUMBER,
+  isFresh: FLAG,
+});
+
+export const SLICE: Codec<Slice> = record<Slice>({
+  info: optional(record<LogInfo>({
+    ...SETTINGS_FIELDS,
+    state: STATE,
+    failure: nullable(TEXT),
+    firstOffset: TEXT,
+    lastOffset: TEXT,
+    entries: NUMBER,
+    bytes: NUMBER,
+    createdAt: NUMBER,
+  })),
+  isStopRequested: FLAG,
+  entries: list(record<StoredEntry>({ offset: TEXT, time: NUMBER, bytes: BYTES })),
+  start: TEXT,
+  isCompacted: FLAG,
+  generation: NUMBER,
+});

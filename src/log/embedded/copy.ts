@@ -1,0 +1,180 @@
+import type { Clock } from "../../lib/clock.ts";
+import { decode, encode } from "../../lib/codec/codec.ts";
+import { FlotillaError } from "../../lib/errors.ts";
+import { type Random, randomBelow } from "../../lib/random.ts";
+import type { Session } from "../../link/contract.ts";
+import type { Annex, AnnexCommand, AnnexDraft, AnnexHost, Shelf } from "../../raft/annex.ts";
+import type { ListQuery, Query, Slice, Written } from "../store.ts";
+import { type Calls, LOGS_CAPABILITY } from "./calls.ts";
+import { BATCH, type Capacity, type NamedChange } from "./codecs.ts";
+import { Execution } from "./execute.ts";
+import { Fetch } from "./fetch.ts";
+import { Loans } from "./loans.ts";
+import { sliceOf } from "./slices.ts";
+import { Sweep } from "./sweep.ts";
+import { LogTable } from "./table.ts";
+import { WriteQueue } from "./write_queue.ts";
+
+const BATCH_IDS = 2 ** 48;
+/** So many hexadecimal digits of the cluster's id are the generation. The id changes whenever writes may be lost. */
+const GENERATION_DIGITS = 12;
+
+export interface CopyContext {
+  readonly attach: (annex: Annex) => AnnexHost;
+  readonly calls: Calls;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly capacity: Capacity;
+  readonly timeoutMs: number;
+  /** Called in the middle of Raft's work, when a log may have changed. Undefined stands for all logs. */
+  readonly changed: (name: string | undefined) => void;
+}
+
+/** The logs on a member of Raft, as its annex. */
+export class LogCopy implements Annex {
+  readonly capability: string = LOGS_CAPABILITY;
+  readonly host: AnnexHost;
+  readonly writes: WriteQueue;
+  readonly #context: CopyContext;
+  readonly #loans: Loans;
+  readonly #sweep: Sweep;
+  #table: LogTable;
+  #fetch: Fetch | undefined;
+  /** The batch that this node has proposed, and its results once it is applied. */
+  #proposed: { readonly id: number; results?: readonly Written[] } | undefined;
+  /** Whether the copy has been up to date at some time since it was loaded or replaced. */
+  #hasCaughtUp = false;
+  #isSweeping = false;
+
+  constructor(context: CopyContext) {
+    const { calls, clock } = this.#context = context;
+    this.#table = new LogTable(undefined, clock);
+    this.host = context.attach(this);
+    this.writes = new WriteQueue(clock, context.timeoutMs, (changes) => this.#propose(changes));
+    this.#loans = new Loans(calls, this.host, () => this.#table, clock);
+    this.#sweep = new Sweep(clock);
+  }
+
+  /** Whether the copy takes part in Raft. It may still lack a leader. */
+  get isInService(): boolean {
+    return this.host.clusterId !== undefined;
+  }
+
+  /** Also rejects with `unavailable` if the copy is not in service. */
+  async read(name: string, query: Query): Promise<Slice> {
+    if (!query.isFresh && this.#hasCaughtUp) {
+      const slice = sliceOf(this.#table, name, query, this.#generation);
+      const mayBeBehind = slice.isCompacted && (query.offset as string) > (slice.info?.lastOffset ?? "");
+      if (!mayBeBehind) return slice;
+    }
+    await this.#catchUp();
+    return sliceOf(this.#table, name, query, this.#generation);
+  }
+
+  async list(query: ListQuery): Promise<string[]> {
+    await this.#catchUp();
+    return this.#table.list(query);
+  }
+
+  get #generation(): number {
+    const { clusterId } = this.host;
+    if (clusterId !== undefined) return parseInt(clusterId.slice(0, GENERATION_DIGITS), 16);
+    throw new FlotillaError("unavailable", `cannot read a log: ${this.host.obstacle()}`);
+  }
+
+  async #catchUp(): Promise<void> {
+    await this.host.barrier();
+    this.#hasCaughtUp = true;
+  }
+
+  async #propose(changes: readonly NamedChange[]): Promise<readonly Written[]> {
+    const { clock, random, capacity } = this.#context, id = randomBelow(random, BATCH_IDS);
+    const proposed: { id: number; results?: readonly Written[] } = this.#proposed = { id };
+    await this.host.propose(encode(BATCH, { id, time: Math.floor(clock.wallTime()), ...capacity, changes }));
+    if (proposed.results !== undefined) return proposed.results;
+    const why = "this node has fallen behind and missed the result; the write may have taken effect";
+    throw new FlotillaError("timeout", `cannot write to a log: ${why}`);
+  }
+
+  // --- The interface `Annex` ---
+
+  get applied(): number {
+    return this.#table.counters.applied;
+  }
+
+  get lentAt(): number {
+    return this.#loans.lentAt;
+  }
+
+  open(shelf: Shelf | undefined): void {
+    this.#fetch?.abandon();
+    this.#replace(() => this.#table = new LogTable(shelf, this.#context.clock));
+  }
+
+  apply({ index, data }: AnnexCommand): void {
+    if (index <= this.applied) return;
+    this.#fetch?.discard();
+    const batch = decode(BATCH, data, "a command for the logs");
+    const execution = new Execution(this.#table, batch, index, this.#context.clock.now());
+    const results = batch.changes.map((change) => execution.run(change));
+    this.#table.counters.applied = index;
+    if (this.#proposed?.id === batch.id) this.#proposed.results = results;
+    for (const { name } of batch.changes) this.#context.changed(name);
+  }
+
+  save(isForced: boolean): void {
+    this.#table.save(isForced);
+  }
+
+  clear(): void {
+    this.#fetch?.discard();
+    this.#replace(() => this.#table.replace({ applied: 0, lastEra: 0, eraFloor: 0 }, []));
+  }
+
+  reform(rest: readonly AnnexCommand[]): void {
+    this.#fetch?.discard();
+    this.#replace(() => {
+      for (const command of rest) this.apply(command);
+      const { counters } = this.#table;
+      counters.eraFloor = counters.lastEra + 1;
+      if (counters.applied > 0) this.#table.stage();
+    });
+  }
+
+  async fetch(from: Session): Promise<AnnexDraft> {
+    const fetch = this.#fetch = new Fetch(this.#table, this.#context.calls, from);
+    const end = (how: () => void): void => {
+      this.#fetch = undefined;
+      how();
+    };
+    try {
+      return {
+        snapshot: await fetch.run(),
+        get isValid() {
+          return !fetch.isOver;
+        },
+        install: () => end(() => this.#replace(() => fetch.install())),
+        discard: () => end(() => fetch.discard()),
+      };
+    } catch (thrown) {
+      end(() => thrown instanceof FlotillaError && thrown.code === "storage-failed" ? fetch.abandon() : fetch.discard());
+      throw thrown;
+    }
+  }
+
+  beat(leads: boolean): void {
+    this.#loans.beat();
+    if (!leads || this.#isSweeping) return;
+    const due = this.#sweep.next(this.#table.timed);
+    if (due.length === 0) return;
+    this.#isSweeping = true;
+    void Promise.allSettled(due.map((change) => this.writes.add(change))).then(() => this.#isSweeping = false);
+  }
+
+  #replace(change: () => unknown): void {
+    this.#loans.endAll();
+    this.#hasCaughtUp = false;
+    change();
+    this.#context.changed(undefined);
+  }
+}

@@ -1,0 +1,191 @@
+/** The _head_ of a log is all that a node knows of it besides its entries. It stays in memory. */
+import { type Codec, FLAG, list, nullable, record } from "../../lib/codec/codec.ts";
+import { countOf, eraOf, offsetOf } from "../../lib/offset.ts";
+import { type LogInfo, type LogSettings, PASSING_PRODUCER_MS } from "../store.ts";
+import type { Block } from "./blocks.ts";
+import { NUMBER, optional, SETTINGS, STATE, TEXT } from "./codecs.ts";
+
+/** What the store's limits count for a head, for a producer, and for an entry besides its content. */
+export const HEAD_BYTES = 1_024;
+export const PRODUCER_BYTES = 256;
+export const ENTRY_BYTES = 16;
+/** Old entries are dropped this much later at most, so that a steady log does not need a command for each one. */
+const AGE_SLACK_MS_MAX = 60_000;
+
+export interface Producer {
+  readonly id: string;
+  readonly epoch: number;
+  readonly sequence: number;
+  readonly checksum: number;
+  /** The log's `count` after the producer's latest append. */
+  readonly position: number;
+  /** When a passing producer last wrote; 0 for the others. */
+  readonly passedAt: number;
+}
+
+export interface Era {
+  readonly era: number;
+  /** The position of the era's first entry. */
+  readonly from: number;
+}
+
+/** The replicated part of a head. Times are in milliseconds since the Unix epoch. */
+export interface HeadFields {
+  readonly name: string;
+  settings: LogSettings;
+  /** Oldest first. Empty if the log does not exist, and the head only remembers a request to stop. */
+  eras: readonly Era[];
+  state: LogInfo["state"];
+  failure: string | null;
+  isStopRequested: boolean;
+  /** The log keeps the entries after position `dropped`, up to position `count`. */
+  dropped: number;
+  count: number;
+  bytes: number;
+  readonly createdAt: number;
+  oldestAt: number;
+  appendedAt: number;
+  writtenAt: number;
+  order: string | undefined;
+  holdMs: number;
+  /** The index of the Raft entry that last set `holdMs`; 0 if there is none. */
+  heldAt: number;
+  /** Least recently used first. */
+  producers: Map<string, Producer> | undefined;
+}
+
+export interface Head extends HeadFields {
+  key: number;
+  blocks: Block[] | undefined;
+  /** When this node learned of `heldAt`, by its monotonic clock. */
+  heardAt: number;
+}
+
+const PRODUCERS = list(record<Producer>({
+  id: TEXT,
+  epoch: NUMBER,
+  sequence: NUMBER,
+  checksum: NUMBER,
+  position: NUMBER,
+  passedAt: NUMBER,
+}));
+
+/** This encoding is stored. */
+export const HEAD: Codec<HeadFields> = record<HeadFields>({
+  name: TEXT,
+  settings: SETTINGS,
+  eras: list(record<Era>({ era: NUMBER, from: NUMBER })),
+  state: STATE,
+  failure: nullable(TEXT),
+  isStopRequested: FLAG,
+  dropped: NUMBER,
+  count: NUMBER,
+  bytes: NUMBER,
+  createdAt: NUMBER,
+  oldestAt: NUMBER,
+  appendedAt: NUMBER,
+  writtenAt: NUMBER,
+  order: optional(TEXT),
+  holdMs: NUMBER,
+  heldAt: NUMBER,
+  producers: optional({
+    write: (writer, producers) => PRODUCERS.write(writer, [...producers.values()]),
+    read: (reader) => new Map(PRODUCERS.read(reader).map((producer) => [producer.id, producer])),
+  }),
+});
+
+/** Lists all properties, so that all heads have one compact shape. */
+export function headOf(
+  fields: Pick<HeadFields, "name" | "settings" | "createdAt"> & Partial<HeadFields>,
+  key: number,
+  heardAt: number,
+): Head {
+  const { name, settings, createdAt } = fields;
+  return {
+    name,
+    settings,
+    eras: fields.eras?.slice() ?? [],
+    state: fields.state ?? "open",
+    failure: fields.failure ?? null,
+    isStopRequested: fields.isStopRequested ?? false,
+    dropped: fields.dropped ?? 0,
+    count: fields.count ?? 0,
+    bytes: fields.bytes ?? 0,
+    createdAt,
+    oldestAt: fields.oldestAt ?? createdAt,
+    appendedAt: fields.appendedAt ?? createdAt,
+    writtenAt: fields.writtenAt ?? createdAt,
+    order: fields.order,
+    holdMs: fields.holdMs ?? 0,
+    heldAt: fields.heldAt ?? 0,
+    producers: fields.producers,
+    key,
+    blocks: undefined,
+    heardAt,
+  };
+}
+
+export function exists(head: HeadFields | undefined): boolean {
+  return head !== undefined && head.eras.length > 0;
+}
+
+export function entryBytesOf({ bytes, count, dropped }: HeadFields): number {
+  return bytes + (count - dropped) * ENTRY_BYTES;
+}
+
+export function headBytesOf({ producers }: HeadFields): number {
+  return HEAD_BYTES + (producers?.size ?? 0) * PRODUCER_BYTES;
+}
+
+export function offsetAt({ eras }: HeadFields, position: number): string {
+  let at = eras.length - 1;
+  while (at > 0 && (eras[at] as Era).from > position) at--;
+  return offsetOf((eras[at] as Era).era, position);
+}
+
+/** Returns the highest position, from `dropped` on, whose offset does not sort after `offset`; else `dropped`. */
+export function positionAt({ eras, dropped, count }: HeadFields, offset: string): number {
+  const wanted = eraOf(offset), at = eras.findLastIndex(({ era }) => era <= wanted), found = eras[at];
+  if (found === undefined) return dropped;
+  const end = (eras[at + 1]?.from ?? count + 1) - 1;
+  const position = found.era < wanted ? end : Math.min(Math.max(countOf(offset), found.from - 1), end);
+  return Math.max(position, dropped);
+}
+
+export function infoOf(head: HeadFields): LogInfo {
+  const { settings, state, failure, dropped, count, bytes, createdAt } = head;
+  return {
+    contentType: settings.contentType,
+    ttlMs: settings.ttlMs,
+    expiresAt: settings.expiresAt,
+    idleMs: settings.idleMs,
+    retain: settings.retain,
+    state,
+    failure,
+    firstOffset: offsetAt(head, dropped),
+    lastOffset: offsetAt(head, count),
+    entries: count - dropped,
+    bytes,
+    createdAt,
+  };
+}
+
+export function deletedAt({ settings: { ttlMs = Infinity, expiresAt = Infinity }, writtenAt }: HeadFields): number {
+  return Math.min(writtenAt + ttlMs, expiresAt);
+}
+
+export function idleAt({ settings: { idleMs = Infinity }, state, appendedAt }: HeadFields): number {
+  return state === "open" ? appendedAt + idleMs : Infinity;
+}
+
+/** When the oldest producer may be forgotten. */
+export function forgetsAt({ producers }: HeadFields): number {
+  return (producers?.values().next().value?.passedAt || Infinity) + PASSING_PRODUCER_MS;
+}
+
+/** When time alone will next change the log, apart from `holdMs`. Infinity if it never will. */
+export function dueAt(head: HeadFields): number {
+  const ageMs = head.count > head.dropped ? head.settings.retain?.ageMs ?? Infinity : Infinity;
+  const agedAt = head.oldestAt + ageMs + Math.min(ageMs / 10, AGE_SLACK_MS_MAX);
+  return Math.min(deletedAt(head), idleAt(head), forgetsAt(head), agedAt);
+}

@@ -1,0 +1,97 @@
+/** Lets peers use this node's copy of the logs: guests, nodes without Raft, and members whose copy is out of service. */
+import { type Codec, FLAG, list, record } from "../../lib/codec/codec.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import { FlotillaError, knownErrorCode } from "../../lib/errors.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import type { Session } from "../../link/contract.ts";
+import type { ListQuery, Query, Slice, Written } from "../store.ts";
+import type { Watchers } from "../watchers.ts";
+import { type Calls, NOTHING, type Topic } from "./calls.ts";
+import { CHANGES, type NamedChange, NUMBER, QUERY, SLICE, TEXT, WRITTEN } from "./codecs.ts";
+import type { LogCopy } from "./copy.ts";
+
+const RESULT: Codec<Written | FlotillaError> = {
+  write(writer, result) {
+    FLAG.write(writer, result instanceof FlotillaError);
+    if (!(result instanceof FlotillaError)) return WRITTEN.write(writer, result);
+    writer.text(result.code);
+    writer.text(result.message);
+  },
+  read: (reader) =>
+    FLAG.read(reader) ? new FlotillaError(knownErrorCode(TEXT.read(reader)), TEXT.read(reader)) : WRITTEN.read(reader),
+};
+
+export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaError)[]> = {
+  number: 5,
+  action: "write to a log",
+  argument: CHANGES,
+  result: list(RESULT),
+};
+export const READ: Topic<{ readonly name: string; readonly query: Query }, Slice> = {
+  number: 6,
+  action: "read a log",
+  argument: record({ name: TEXT, query: QUERY }),
+  result: SLICE,
+};
+export const LIST: Topic<ListQuery, readonly string[]> = {
+  number: 7,
+  action: "list the logs",
+  argument: record<ListQuery>({ prefix: TEXT, after: TEXT, limit: NUMBER }),
+  result: list(TEXT),
+};
+
+function notice<Argument>(number: number, argument: Codec<Argument>): Topic<Argument, void> {
+  return { number, action: "watch a log", argument, result: NOTHING };
+}
+
+export const WATCH: Topic<string, void> = notice(8, TEXT);
+export const UNWATCH: Topic<string, void> = notice(9, TEXT);
+/** From the host: a watched log has changed. */
+export const CHANGED: Topic<string, void> = notice(10, TEXT);
+/** From the host: it is out of service, and has ended all watches. */
+export const GONE: Topic<void, void> = notice(11, NOTHING);
+
+export class Hosting {
+  readonly #calls: Calls;
+  readonly #watches = new Map<Session, NameMap<Unsubscribe>>();
+
+  /** `serving` returns the copy while peers may use it. `watchers` are those of the copy. */
+  constructor(calls: Calls, serving: () => LogCopy | undefined, watchers: Watchers) {
+    this.#calls = calls;
+    const copy = (): LogCopy => serving() ?? refuse();
+    calls.handle(WRITE, (changes) => {
+      const { writes } = copy();
+      return Promise.all(changes.map((change) => writes.add(change).catch((error: FlotillaError) => error)));
+    });
+    calls.handle(READ, ({ name, query }) => copy().read(name, query));
+    calls.handle(LIST, (query) => copy().list(query));
+    calls.handle(WATCH, (name, from) => {
+      if (serving() === undefined) return calls.tell(from, GONE, undefined);
+      const watches = this.#watches.get(from) ?? new NameMap();
+      this.#watches.set(from, watches);
+      if (!watches.has(name)) watches.set(name, watchers.add(name, () => calls.tell(from, CHANGED, name)));
+    });
+    calls.handle(UNWATCH, (name, from) => {
+      this.#watches.get(from)?.get(name)?.();
+      this.#watches.get(from)?.delete(name);
+    });
+    calls.downListeners.push((session) => this.#end(session));
+  }
+
+  /** Sends the peers that watch logs here to another host. */
+  dismissAll(): void {
+    for (const session of this.#watches.keys()) {
+      this.#end(session);
+      this.#calls.tell(session, GONE, undefined);
+    }
+  }
+
+  #end(session: Session): void {
+    for (const unwatch of this.#watches.get(session)?.values() ?? []) unwatch();
+    this.#watches.delete(session);
+  }
+}
+
+function refuse(): never {
+  throw new FlotillaError("unavailable", "cannot use the logs of a peer: its copy is out of service");
+}

@@ -1,0 +1,54 @@
+import type { Query, Slice, StoredEntry } from "../store.ts";
+import { exists, type Head, infoOf, offsetAt, positionAt } from "./head.ts";
+import type { LogTable } from "./table.ts";
+
+/** Answers a query from this node's copy of the logs. Throws `storage-failed`. */
+export function sliceOf(table: LogTable, name: string, query: Query, generation: number): Slice {
+  const head = table.get(name), isStopRequested = head?.isStopRequested ?? false;
+  const { offset } = query, isForward = query.direction === "forward";
+  const hasOffset = isForward && offset !== undefined;
+  if (head === undefined || !exists(head)) {
+    return { info: undefined, isStopRequested, entries: [], start: "", isCompacted: hasOffset, generation };
+  }
+  const { before, entries } = isForward ? forward(table, head, query) : backward(table, head, query);
+  const start = offsetAt(head, before), isCompacted = hasOffset && start !== offset;
+  return { info: infoOf(head), isStopRequested, entries, start, isCompacted, generation };
+}
+
+interface Run {
+  /** The position before `entries`. */
+  readonly before: number;
+  readonly entries: StoredEntry[];
+}
+
+function forward(table: LogTable, head: Head, { offset, limit, bytesMax }: Query): Run {
+  const before = offset === undefined ? head.dropped : positionAt(head, offset), entries: StoredEntry[] = [];
+  let size = 0;
+  table.blocks.visit(head, before + 1, Math.min(before + limit, head.count), (position, time, bytes) => {
+    size += bytes.byteLength;
+    if (size > bytesMax && entries.length > 0) return false;
+    entries.push({ offset: offsetAt(head, position), time, bytes });
+    return size <= bytesMax;
+  });
+  return { before, entries };
+}
+
+function backward(table: LogTable, head: Head, { offset, limit, bytesMax }: Query): Run {
+  let before = offset === undefined ? head.count : positionAt(head, offset);
+  if (before > head.dropped && offsetAt(head, before) === offset) before--;
+  const lowest = Math.max(before - limit, head.dropped), entries: StoredEntry[] = [];
+  for (let size = 0; before > lowest && size <= bytesMax;) {
+    const block: StoredEntry[] = [], from = Math.max(table.blocks.blockAt(head, before).first, lowest + 1);
+    table.blocks.visit(head, from, before, (position, time, bytes) => {
+      block.push({ offset: offsetAt(head, position), time, bytes });
+      return true;
+    });
+    for (const entry of block.reverse()) {
+      size += entry.bytes.byteLength;
+      if (size > bytesMax && entries.length > 0) break;
+      entries.push(entry);
+      before--;
+    }
+  }
+  return { before, entries: entries.reverse() };
+}

@@ -1,0 +1,188 @@
+import { type Clock, every, sleep, type Timer } from "../../lib/clock.ts";
+import { FlotillaError, hasCode, notRunning, reasonOf } from "../../lib/errors.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import { type Random, randomBelow } from "../../lib/random.ts";
+import type { Links, Session } from "../../link/contract.ts";
+import type { RaftPart } from "../../raft/contract.ts";
+import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
+import { Watchers } from "../watchers.ts";
+import { Calls, type Topic } from "./calls.ts";
+import type { Capacity, NamedChange } from "./codecs.ts";
+import { LogCopy } from "./copy.ts";
+import { CHANGED, GONE, Hosting, LIST, READ, UNWATCH, WATCH, WRITE } from "./hosting.ts";
+import { WriteQueue } from "./write_queue.ts";
+
+/** How often a call looks for a copy that is in service, and how often the watches do, in ms. */
+const RETRY_MS = 20;
+const CHECK_MS = 200;
+
+export interface EmbeddedContext {
+  readonly links: Pick<Links, "register">;
+  /** Undefined on a node without Raft. */
+  readonly raft: Pick<RaftPart, "attach"> | undefined;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly capacity: Capacity;
+  /** How long a call waits for a leader, in ms. */
+  readonly timeoutMs: number;
+}
+
+/** The store in Raft. It uses this node's copy while that is in service, and otherwise the copy of a peer: its _host_. */
+export class EmbeddedLogStore implements LogStore {
+  readonly #context: EmbeddedContext;
+  readonly #calls: Calls;
+  readonly #copy: LogCopy | undefined;
+  readonly #hosting: Hosting;
+  readonly #watchers: Watchers;
+  /** The writes that go to a host. */
+  readonly #writes: WriteQueue;
+  #host: Session | undefined;
+  /** The host that has refused last. */
+  #shunned: Session | undefined;
+  /** The copy that has answered a fresh read. Any other one may lack what this store has written or reported. */
+  #trusted: LogCopy | Session | undefined;
+  #check: Timer | undefined;
+  #state: "new" | "running" | "leaving" | "stopped" = "new";
+
+  /** Must run before Raft and the links start. */
+  constructor(context: EmbeddedContext) {
+    const { links, raft, clock, timeoutMs } = this.#context = context;
+    const calls = this.#calls = new Calls(links, clock);
+    const watchers = this.#watchers = new Watchers((name, isWatched) => this.#toggled(name, isWatched));
+    const attach = raft?.attach?.bind(raft);
+    this.#copy = attach && new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
+    this.#hosting = new Hosting(calls, () => this.#state === "running" ? this.#ownCopy : undefined, watchers);
+    this.#writes = new WriteQueue(clock, timeoutMs, (changes) => this.#submit(changes));
+    calls.handle(CHANGED, (name) => watchers.changed(name));
+    calls.handle(GONE, (_, from) => this.#shun(from));
+  }
+
+  start(): Promise<void> {
+    this.#state = "running";
+    return Promise.resolve();
+  }
+
+  /** Sends the peers to other hosts. Returns whether this node can stop without losing a write or the last copy. */
+  leave(): boolean {
+    if (this.#state === "running") this.#state = "leaving";
+    this.#hosting.dismissAll();
+    const copy = this.#copy;
+    return this.#writes.isIdle && (copy === undefined || (copy.writes.isIdle && !copy.host.isNeeded()));
+  }
+
+  stop(): Promise<void> {
+    this.#state = "stopped";
+    this.#check?.cancel();
+    for (const writes of [this.#writes, this.#copy?.writes]) writes?.stop(notRunning("write to a log", false));
+    this.#calls.stop();
+    this.#watchers.changed(undefined);
+    return Promise.resolve();
+  }
+
+  write(name: string, change: Write): Promise<Written> {
+    return this.#writes.add({ name, change });
+  }
+
+  read(name: string, query: Query): Promise<Slice> {
+    const readFrom = async (source: LogCopy | Session, read: (query: Query) => Promise<Slice>): Promise<Slice> => {
+      if (source === this.#trusted) return await read(query);
+      const slice = await read({ ...query, isFresh: true });
+      this.#trusted = source;
+      return slice;
+    };
+    return this.#use(
+      READ,
+      (copy) => readFrom(copy, (query) => copy.read(name, query)),
+      (host) => readFrom(host, (query) => this.#call(host, READ, { name, query })),
+    );
+  }
+
+  list(query: ListQuery): Promise<string[]> {
+    return this.#use(LIST, (copy) => copy.list(query), async (host) => [...await this.#call(host, LIST, query)]);
+  }
+
+  watch(name: string, changed: () => void): Unsubscribe {
+    return this.#watchers.add(name, changed);
+  }
+
+  #submit(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
+    return this.#use(
+      WRITE,
+      (copy) => Promise.all(changes.map((change) => copy.writes.add(change).catch((error: FlotillaError) => error))),
+      (host) =>
+        this.#call(host, WRITE, changes).catch((cause: unknown) => {
+          if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
+          throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, { cause });
+        }),
+    );
+  }
+
+  get #ownCopy(): LogCopy | undefined {
+    return this.#copy?.isInService === true ? this.#copy : undefined;
+  }
+
+  /** Uses the own copy or a host. Tries again while the one that was tried is out of service or is lost. */
+  async #use<Result>(
+    { action }: Pick<Topic<never, never>, "action">,
+    here: (copy: LogCopy) => Promise<Result>,
+    there: (host: Session) => Promise<Result>,
+  ): Promise<Result> {
+    const { clock, timeoutMs } = this.#context, deadline = clock.now() + timeoutMs;
+    for (;;) {
+      if (this.#state === "new" || this.#state === "stopped") throw notRunning(action, this.#state === "new");
+      const copy = this.#ownCopy, host = this.#chooseHost();
+      try {
+        if (copy !== undefined) return await here(copy);
+        if (host !== undefined) return await there(host);
+      } catch (thrown) {
+        if (!hasCode(thrown, "unavailable") && !hasCode(thrown, "node-lost")) throw thrown;
+        if (host !== undefined) this.#shun(host);
+      }
+      if (clock.now() >= deadline) throw this.#noCopy(action);
+      await sleep(clock, RETRY_MS);
+    }
+  }
+
+  /** The host needs up to two of its own timeouts: one for the batch before, and one for this call. */
+  #call<Argument, Result>(host: Session, topic: Topic<Argument, Result>, argument: Argument): Promise<Result> {
+    return this.#calls.call(host, topic, argument, 2.5 * this.#context.timeoutMs);
+  }
+
+  #noCopy(action: string): FlotillaError {
+    const why = this.#copy === undefined
+      ? "no connected node keeps the logs. That takes a node of this release with the option raft, or a Redis in logs.store"
+      : this.#copy.host.obstacle() ?? "this node's copy of the logs is out of service";
+    return new FlotillaError("no-leader", `cannot ${action}: ${why}`);
+  }
+
+  /** Returns the host to use, or undefined if there is none or none is needed. Moves the watches if it has changed. */
+  #chooseHost(): Session | undefined {
+    const before = this.#host, isNeeded = this.#ownCopy === undefined;
+    if (isNeeded ? before !== undefined && this.#calls.isHost(before) : before === undefined) return before;
+    const all = isNeeded ? this.#calls.hosts : [], others = all.filter((host) => host !== this.#shunned);
+    const hosts = others.length > 0 ? others : all;
+    const host = this.#host = hosts[hosts.length > 1 ? randomBelow(this.#context.random, hosts.length) : 0];
+    if (host === before) return host;
+    for (const name of this.#watchers.names) {
+      if (before !== undefined) this.#calls.tell(before, UNWATCH, name);
+      if (host !== undefined) this.#calls.tell(host, WATCH, name);
+    }
+    this.#watchers.changed(undefined);
+    return host;
+  }
+
+  #shun(host: Session): void {
+    if (this.#host !== host) return;
+    this.#shunned = host;
+    this.#host = undefined;
+  }
+
+  #toggled(name: string, isWatched: boolean): void {
+    if (this.#host !== undefined) this.#calls.tell(this.#host, isWatched ? WATCH : UNWATCH, name);
+    if (this.#state === "stopped") return;
+    this.#check ??= every(this.#context.clock, CHECK_MS, () => {
+      if (this.#ownCopy === undefined) this.#hosting.dismissAll();
+      this.#chooseHost();
+    });
+  }
+}

@@ -1,0 +1,232 @@
+/** One node's copy of all logs: their heads, their entries, and what of both is not on the shelf yet. */
+import type { Clock } from "../../lib/clock.ts";
+import { type Codec, decode, record } from "../../lib/codec/codec.ts";
+import { NameMap } from "../../lib/collections/name_map.ts";
+import { OrderedKeys } from "../../lib/collections/ordered_keys.ts";
+import { FlotillaError, shown } from "../../lib/errors.ts";
+import type { Shelf } from "../../raft/annex.ts";
+import type { ListQuery, LogSettings } from "../store.ts";
+import { Blocks, sealed, unsealed } from "./blocks.ts";
+import { NUMBER } from "./codecs.ts";
+import { dueAt, entryBytesOf, exists, HEAD, type Head, headBytesOf, headOf } from "./head.ts";
+
+/** The shelf is written when so much has changed. Raft's log keeps the changes durable until then. */
+const UNSAVED_BYTES_MAX = 1_048_576;
+const UNSAVED_HEADS_MAX = 1_000;
+/** How many blocks one write deletes at most, so that deleting a long log does not block the node. */
+const DROPS_MAX = 2_000;
+const COUNTERS_KEY = 0;
+
+export interface Counters {
+  /** The index of the last Raft entry that was applied. */
+  applied: number;
+  lastEra: number;
+  /** A log whose era is below this number begins a new one with its next entry. */
+  eraFloor: number;
+}
+
+/** This encoding is stored. */
+export const COUNTERS: Codec<Counters> = record<Counters>({ applied: NUMBER, lastEra: NUMBER, eraFloor: NUMBER });
+
+export class LogTable {
+  readonly shelf: Shelf | undefined;
+  readonly blocks: Blocks;
+  counters: Counters = { applied: 0, lastEra: 0, eraFloor: 0 };
+  /** What `Capacity` limits. */
+  bytes = 0;
+  headBytes = 0;
+  /** The heads that time can change. */
+  readonly timed: Set<Head> = new Set();
+  /** While a peer copies the logs, each of these is called before a head changes, and no entry is freed. */
+  readonly borrowers: Set<(head: Head) => void> = new Set();
+  readonly #clock: Pick<Clock, "now">;
+  readonly #heads = new NameMap<Head>();
+  #names = new OrderedKeys();
+  #lastKey = COUNTERS_KEY;
+  /** The heads that differ from the shelf, by key. Null for a deleted one. */
+  readonly #unsaved = new Map<number, Head | null>();
+  #unsavedBytes = 0;
+  #savedAt = 0;
+  /** The heads with dropped entries that a borrower has kept from being freed. */
+  readonly #trimmed = new Set<Head>();
+  /** For a key on the shelf, up to which position its blocks can be deleted. */
+  readonly #garbage = new Map<number, number>();
+  /** The latest settings, which most logs can share. */
+  #settings: LogSettings | undefined;
+
+  /** Loads the content of `shelf`. Throws `malformed` or `storage-failed`. */
+  constructor(shelf: Shelf | undefined, clock: Pick<Clock, "now">) {
+    this.shelf = shelf;
+    this.blocks = new Blocks(shelf);
+    this.#clock = clock;
+    if (shelf !== undefined) this.#load(shelf);
+  }
+
+  get(name: string): Head | undefined {
+    return this.#heads.get(name);
+  }
+
+  all(): Head[] {
+    return this.#heads.values();
+  }
+
+  list({ prefix, after, limit }: ListQuery): string[] {
+    const keys = (): string[] => this.all().filter(isListed).map(({ name }) => name);
+    return this.#names.page({ keys }, prefix, after, limit);
+  }
+
+  /** Returns a head that is not in the table yet. By default, it gets a new key. */
+  newHead(fields: Parameters<typeof headOf>[0], key: number = ++this.#lastKey): Head {
+    const head = headOf(fields, key, this.#clock.now());
+    head.settings = this.shared(head.settings);
+    return head;
+  }
+
+  /** Returns settings that equal `settings`. */
+  shared(settings: LogSettings): LogSettings {
+    const last = this.#settings, a = last?.retain, b = settings.retain;
+    const isEqual = last?.contentType === settings.contentType && last.ttlMs === settings.ttlMs &&
+      last.expiresAt === settings.expiresAt && last.idleMs === settings.idleMs &&
+      a?.entries === b?.entries && a?.bytes === b?.bytes && a?.ageMs === b?.ageMs;
+    return isEqual ? last : this.#settings = settings;
+  }
+
+  add(head: Head): void {
+    this.#heads.set(head.name, head);
+    if (isListed(head)) this.#names.add(head.name);
+    this.endChange(head);
+  }
+
+  delete(head: Head): void {
+    this.beginChange(head);
+    this.#heads.delete(head.name);
+    this.#names.delete(head.name);
+    this.timed.delete(head);
+    if (this.shelf === undefined) return;
+    this.#unsaved.set(head.key, null);
+    this.#garbage.set(head.key, Number.MAX_SAFE_INTEGER);
+  }
+
+  /** Must be called before a head in the table changes. Until `endChange()`, the table's sizes leave it out. */
+  beginChange(head: Head): void {
+    for (const borrower of this.borrowers) borrower(head);
+    this.bytes -= entryBytesOf(head);
+    this.headBytes -= headBytesOf(head);
+  }
+
+  endChange(head: Head): void {
+    this.bytes += entryBytesOf(head);
+    this.headBytes += headBytesOf(head);
+    if (head.heldAt > 0 || dueAt(head) < Infinity) this.timed.add(head);
+    else this.timed.delete(head);
+    if (this.shelf !== undefined) this.#unsaved.set(head.key, head);
+  }
+
+  append(head: Head, time: number, entry: Uint8Array): void {
+    if (head.count === head.dropped) head.oldestAt = time;
+    this.blocks.append(head, ++head.count, time, entry);
+    head.bytes += entry.byteLength;
+    this.#unsavedBytes += entry.byteLength;
+  }
+
+  /** Frees the entries that a log has dropped, as soon as no peer is copying them. */
+  free(head: Head): void {
+    if (this.borrowers.size > 0) return void this.#trimmed.add(head);
+    this.blocks.release(head, head.dropped);
+    if (this.shelf !== undefined) this.discard(head.key, head.dropped);
+  }
+
+  /** Notes that the shelf's blocks of `key` up to `position` are not needed any more. */
+  discard(key: number, position: number = Number.MAX_SAFE_INTEGER): void {
+    this.#garbage.set(key, Math.max(position, this.#garbage.get(key) ?? 0));
+  }
+
+  /** Must be called after a borrower has left. */
+  returned(): void {
+    if (this.borrowers.size > 0) return;
+    for (const head of this.#trimmed) this.free(head);
+    this.#trimmed.clear();
+  }
+
+  /** Replaces all logs. A head may have the key of the one that it replaces. Does not commit the shelf. */
+  replace(counters: Counters, heads: readonly Head[]): void {
+    const keys = new Set(heads.map(({ key }) => key));
+    for (const { key } of this.all()) if (!keys.has(key) && this.shelf !== undefined) this.discard(key);
+    for (const each of [this.#heads, this.timed, this.#unsaved, this.#trimmed]) each.clear();
+    this.#names = new OrderedKeys();
+    this.bytes = this.headBytes = 0;
+    this.counters = counters;
+    for (const head of heads) {
+      this.add(head);
+      if (head.dropped > 0) this.free(head);
+    }
+    this.shelf?.dropRecords();
+    this.#savedAt = 0;
+    if (counters.applied > 0) this.stage();
+  }
+
+  /** Commits the changes to the shelf: if `isForced`, or if there are many. Also deletes some garbage then. */
+  save(isForced: boolean): void {
+    const isMuch = this.#unsavedBytes >= UNSAVED_BYTES_MAX || this.#unsaved.size >= UNSAVED_HEADS_MAX ||
+      (this.#garbage.size > 0 && this.#unsaved.size === 0 && this.borrowers.size === 0);
+    if (this.shelf === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) return;
+    this.stage();
+    let left = this.borrowers.size === 0 ? DROPS_MAX : 0;
+    for (const [key, position] of this.#garbage) {
+      if (left > 0) left -= this.shelf.dropBlocks(key, 0, position, left);
+      if (left <= 0) break;
+      this.#garbage.delete(key);
+    }
+    this.shelf.commit();
+  }
+
+  /** Writes the changes to the shelf, without committing them. */
+  stage(): void {
+    const { shelf } = this;
+    if (shelf === undefined) return;
+    for (const [key, head] of this.#unsaved) {
+      if (head !== null) this.blocks.shelve(head);
+      shelf.putRecord(key, head && sealed((writer) => HEAD.write(writer, head)));
+    }
+    shelf.putRecord(COUNTERS_KEY, sealed((writer) => COUNTERS.write(writer, this.counters)));
+    this.#unsaved.clear();
+    this.#unsavedBytes = 0;
+    this.#savedAt = this.counters.applied;
+  }
+
+  #load(shelf: Shelf): void {
+    const ranges = new Map(Array.from(shelf.ranges(), (range) => [range.key, range]));
+    for (const key of ranges.keys()) this.#lastKey = Math.max(this.#lastKey, key);
+    let hasLeftovers = false;
+    for (const { key, bytes } of shelf.records()) {
+      const content = unsealed(bytes);
+      if (content === undefined) throw new FlotillaError("malformed", `record ${key} has a wrong checksum`);
+      if (key === COUNTERS_KEY) {
+        this.counters = decode(COUNTERS, content, "the counters of the logs");
+        continue;
+      }
+      const head = this.newHead(decode(HEAD, content, "the head of a log"), key);
+      const { low = Infinity, high = head.dropped } = ranges.get(key) ?? {};
+      if (Math.max(high, head.dropped) < head.count) {
+        throw new FlotillaError("malformed", `the log ${shown(head.name)} lacks entries`);
+      }
+      // A crash has interrupted a fetch, or the deletion of garbage.
+      if (high > head.count) {
+        shelf.dropBlocks(key, head.count + 1, high, Number.MAX_SAFE_INTEGER);
+        hasLeftovers = true;
+      }
+      if (low <= head.dropped) this.discard(key, head.dropped);
+      ranges.delete(key);
+      this.#lastKey = Math.max(this.#lastKey, key);
+      this.add(head);
+    }
+    for (const key of ranges.keys()) this.discard(key);
+    if (hasLeftovers) shelf.commit();
+    this.#unsaved.clear();
+    this.#savedAt = this.counters.applied;
+  }
+}
+
+function isListed(head: Head): boolean {
+  return exists(head) && !head.name.startsWith("/");
+}

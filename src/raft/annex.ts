@@ -1,0 +1,85 @@
+/**
+ * The contract of an _annex_: a second state machine on the same Raft log, whose content is too large for a snapshot.
+ * The annex stores its content on a `Shelf`, and fetches it from a peer in pieces. A snapshot only says at which entry
+ * the annex last changed. A member installs a snapshot together with the annex of that moment, or not at all.
+ */
+import type { Bytes } from "../lib/bytes.ts";
+import type { Session } from "../link/contract.ts";
+
+/**
+ * Room for an annex in a member's durable storage: records by key, and blocks by key and number. Changes take effect
+ * atomically with `commit()`, or with the storage's next change. All methods throw `storage-failed`.
+ */
+export interface Shelf {
+  records(): Iterable<{ readonly key: number; readonly bytes: Uint8Array }>;
+  /** For each key that has blocks, their lowest and highest number. */
+  ranges(): Iterable<{ readonly key: number; readonly low: number; readonly high: number }>;
+  /** Returns the first block of `key` whose number is at least `number`. */
+  block(key: number, number: number): { readonly number: number; readonly bytes: Uint8Array } | undefined;
+  /** Null deletes the record. */
+  putRecord(key: number, bytes: Uint8Array | null): void;
+  dropRecords(): void;
+  putBlock(key: number, number: number, bytes: Uint8Array): void;
+  /** Deletes up to `limit` blocks of `key` with numbers from `low` to `high`. Returns how many it has deleted. */
+  dropBlocks(key: number, low: number, high: number, limit: number): number;
+  commit(): void;
+}
+
+/** A command of the annex, with the index of its entry. */
+export interface AnnexCommand {
+  readonly index: number;
+  readonly data: Uint8Array;
+}
+
+/** The content of a peer's annex, ready to replace this node's. Call exactly one of the methods. */
+export interface AnnexDraft {
+  /** The encoded snapshot to which the content belongs. */
+  readonly snapshot: Bytes;
+  /** False if this node's annex has changed since. The draft can then only be discarded. */
+  readonly isValid: boolean;
+  /** Does not commit the shelf. */
+  install(): void;
+  discard(): void;
+}
+
+export interface Annex {
+  /** The capability that the cluster must have enabled for the commands. Begins with `raft:`. */
+  readonly capability: string;
+  /** The index of the last command in the content; 0 if there is none. */
+  readonly applied: number;
+  /** Entries after this index should stay in the log, because a peer that has fetched the content will need them. */
+  readonly lentAt: number;
+  /** Replaces the content with that of `shelf`. Without a shelf, the content stays in memory. Throws `malformed`. */
+  open(shelf: Shelf | undefined): void;
+  /** Applies a committed command, unless the content has it already. Throws only if the storage fails. */
+  apply(command: AnnexCommand): void;
+  /** Commits the content to the shelf. Without `isForced`, only if that is worth a write. */
+  save(isForced: boolean): void;
+  /** Empties the content. Does not commit the shelf. */
+  clear(): void;
+  /** Applies the `rest` of the log for a re-formed cluster, which may lack later commands. Does not commit the shelf. */
+  reform(rest: readonly AnnexCommand[]): void;
+  /** Rejects if the peer does not deliver, or if this node's content changes meanwhile. */
+  fetch(from: Session): Promise<AnnexDraft>;
+  /** Called about every 100 ms. */
+  beat(leads: boolean): void;
+}
+
+/** What Raft does for its annex. */
+export interface AnnexHost {
+  /** The id of the cluster. Undefined while the annex is not kept current, so that it must not be read. */
+  readonly clusterId: string | undefined;
+  /** Why no leader is available; undefined if one is. */
+  obstacle(): string | undefined;
+  /**
+   * Resolves when this node has applied the command, which happens at most once. After `timeout`, the command may
+   * still take effect, but not after a later one. Also rejects with `no-leader`, `unsupported` or `not-running`.
+   */
+  propose(data: Uint8Array): Promise<void>;
+  /** Resolves when this node has applied all that was committed before the call. Rejects with `no-leader`. */
+  barrier(): Promise<void>;
+  /** The encoded snapshot that belongs to the annex's present content; undefined if there is none. */
+  snapshot(): { readonly index: number; readonly bytes: Bytes } | undefined;
+  /** Whether a connected node is still joining, while this node has content that would end with its process. */
+  isNeeded(): boolean;
+}

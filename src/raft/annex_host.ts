@@ -1,0 +1,54 @@
+import type { AnnexHost } from "./annex.ts";
+import type { Proposer } from "./map/proposer.ts";
+import type { Reads } from "./map/reads.ts";
+import type { Membership } from "./membership/membership.ts";
+import type { PeerTable } from "./peers/peer_table.ts";
+import { encodeSnapshot } from "./storage/log_codec.ts";
+
+interface Parts {
+  readonly capability: string;
+  readonly membership: Membership;
+  readonly peers: PeerTable;
+  readonly proposer: Proposer;
+  readonly reads: Reads;
+  isRunning(): boolean;
+  obstacle(): string | undefined;
+  demandCapability(capability: string, action: string): void;
+}
+
+/** Returns what a node's Raft does for its annex. */
+export function annexHost(parts: Parts): AnnexHost {
+  const { capability, membership, peers, proposer, reads } = parts;
+  const isIntact = (): boolean => parts.isRunning() && !membership.isSuspended;
+  return {
+    get clusterId() {
+      return isIntact() && !membership.fetch.isRunning ? membership.member?.state.clusterId : undefined;
+    },
+    obstacle: () => membership.fetch.isRunning ? "this node is still copying the logs" : parts.obstacle(),
+    async propose(data) {
+      if (membership.member?.state.capabilities.has(capability) !== true) {
+        // The command that has enabled it may not have arrived yet.
+        await reads.barrier();
+        parts.demandCapability(capability, "write to a log");
+      }
+      await proposer.run({ kind: "annex", data });
+    },
+    barrier: () => reads.barrier(),
+    snapshot() {
+      const { member } = membership;
+      // After a restart, the annex is ahead of the state until the member has applied its log again.
+      if (member === undefined || !isIntact() || member.applied < member.raw.status().commit) return undefined;
+      const snapshot = member.snapshot();
+      return snapshot.index === member.applied
+        ? { index: snapshot.index, bytes: encodeSnapshot(snapshot) }
+        : undefined;
+    },
+    isNeeded() {
+      const { active } = membership;
+      if (active === undefined || active.storage.durable || active.state.annexIndex === 0) return false;
+      return [...peers.identities().values()].some(({ clusterId, inactive, leaving }) =>
+        clusterId === null && !inactive && !leaving
+      );
+    },
+  };
+}

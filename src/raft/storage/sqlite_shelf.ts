@@ -1,0 +1,94 @@
+/** The shelf in a member's SQLite database. Its tables are created by the first change. */
+import type { DatabaseSync, StatementSync } from "node:sqlite";
+import { FlotillaError, reasonOf } from "../../lib/errors.ts";
+import type { Shelf } from "../annex.ts";
+import { SHELF_FORMAT } from "./sqlite_tables.ts";
+
+const TABLES = `
+  CREATE TABLE shelf_record (key INTEGER PRIMARY KEY, bytes BLOB NOT NULL) STRICT;
+  CREATE TABLE shelf_block (
+    key INTEGER NOT NULL, number INTEGER NOT NULL, bytes BLOB NOT NULL, PRIMARY KEY (key, number)
+  ) STRICT;
+  PRAGMA user_version = ${SHELF_FORMAT};
+`;
+
+/** The transactions of the database, which the shelf shares with Raft's log. */
+export interface Transactions {
+  /** Runs `change` in the open transaction, and opens one if there is none. Throws `storage-failed`. */
+  add<Result>(change: () => Result): Result;
+  commit(): void;
+}
+
+export class SqliteShelf implements Shelf {
+  readonly #path: string;
+  readonly #db: DatabaseSync;
+  readonly #transactions: Transactions;
+  readonly #statements = new Map<string, StatementSync>();
+  #hasTables: boolean;
+
+  constructor(path: string, db: DatabaseSync, transactions: Transactions) {
+    this.#path = path;
+    this.#db = db;
+    this.#transactions = transactions;
+    this.#hasTables = db.prepare("PRAGMA user_version").get()?.["user_version"] === SHELF_FORMAT;
+  }
+
+  records(): { key: number; bytes: Uint8Array }[] {
+    return this.#read("SELECT key, bytes FROM shelf_record");
+  }
+
+  ranges(): { key: number; low: number; high: number }[] {
+    return this.#read("SELECT key, MIN(number) AS low, MAX(number) AS high FROM shelf_block GROUP BY key");
+  }
+
+  block(key: number, number: number): { number: number; bytes: Uint8Array } | undefined {
+    const sql = "SELECT number, bytes FROM shelf_block WHERE key = ? AND number >= ? ORDER BY number LIMIT 1";
+    return this.#read<{ number: number; bytes: Uint8Array }>(sql, key, number)[0];
+  }
+
+  putRecord(key: number, bytes: Uint8Array | null): void {
+    if (bytes === null) this.#change("DELETE FROM shelf_record WHERE key = ?", key);
+    else this.#change("INSERT OR REPLACE INTO shelf_record VALUES (?, ?)", key, bytes);
+  }
+
+  dropRecords(): void {
+    if (this.#hasTables) this.#change("DELETE FROM shelf_record");
+  }
+
+  putBlock(key: number, number: number, bytes: Uint8Array): void {
+    this.#change("INSERT INTO shelf_block VALUES (?, ?, ?)", key, number, bytes);
+  }
+
+  dropBlocks(key: number, low: number, high: number, limit: number): number {
+    const rows = "SELECT rowid FROM shelf_block WHERE key = ? AND number BETWEEN ? AND ? LIMIT ?";
+    return this.#change(`DELETE FROM shelf_block WHERE rowid IN (${rows})`, key, low, high, limit);
+  }
+
+  commit(): void {
+    this.#transactions.commit();
+  }
+
+  #read<Row>(sql: string, ...values: number[]): Row[] {
+    if (!this.#hasTables) return [];
+    try {
+      return this.#statement(sql).all(...values) as Row[];
+    } catch (cause) {
+      const message = `cannot read the logs in ${JSON.stringify(this.#path)}: ${reasonOf(cause)}`;
+      throw new FlotillaError("storage-failed", message, { cause });
+    }
+  }
+
+  #change(sql: string, ...values: (number | Uint8Array)[]): number {
+    return this.#transactions.add(() => {
+      if (!this.#hasTables) this.#db.exec(TABLES);
+      this.#hasTables = true;
+      return Number(this.#statement(sql).run(...values).changes);
+    });
+  }
+
+  #statement(sql: string): StatementSync {
+    const statement = this.#statements.get(sql) ?? this.#db.prepare(sql);
+    this.#statements.set(sql, statement);
+    return statement;
+  }
+}
