@@ -23,6 +23,8 @@ export { type ClusterOptions, createCluster } from "./src/create_public.ts";
 export type { ServableCluster } from "./src/create.ts";
 export type * from "./src/cluster/contract.ts";
 export type { RankWeights } from "./src/cluster/rank_targets.ts";
+export type * from "./src/log/contract.ts";
+export { CompactedError } from "./src/lib/compacted.ts";
 export { arrived, type Outcome } from "./src/lib/outcome.ts";
 export { chunker } from "./src/stream/cutter.ts";
 export { OutgoingStream } from "./src/stream/outgoing.ts";

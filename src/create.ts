@@ -189,6 +189,7 @@ export function servable(
     beforeStop: (flush) => door.beforeStop(flush),
     isolateRequests: (name) => door.isolateRequests(name),
     channels: door.channels,
+    logs: door.logs,
     countRejection: (kind) => door.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {
       // If the option `nodePort` is 0 or equals the client port, advertises the port on which this node

@@ -5,6 +5,7 @@ import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
 import type { Directory } from "../directory/directory.ts";
 import type { Bytes } from "../lib/bytes.ts";
+import type { Logs } from "../log/logs.ts";
 import type { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
@@ -17,6 +18,7 @@ interface Parts extends Pick<DrainParts, "unhandled" | "flushes"> {
   readonly router: ClusterRouter;
   readonly streams: ClusterStreams;
   readonly channels: Channels;
+  readonly logs: Logs;
   readonly nodeRequests: NodeRequests;
   readonly turnAway: (endpoint: string, ownId: string | null, requestUrl?: string) => string | null;
 }
@@ -38,12 +40,14 @@ export class BackDoor {
     "handler-failed": 0,
   };
   readonly channels: Channels;
+  readonly logs: Logs;
   readonly turnAway: Parts["turnAway"];
   readonly #parts: Parts;
 
   constructor(cluster: Cluster, parts: Parts) {
     this.#parts = parts;
     this.channels = parts.channels;
+    this.logs = parts.logs;
     this.turnAway = parts.turnAway;
     backDoors.set(cluster, this);
   }

@@ -4,6 +4,7 @@ import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { ConnectionInfo, ConnectionPage, ListOptions } from "../directory/contract.ts";
 import type { DownReason, LinkStats, PeerStatus } from "../link/contract.ts";
 import type { AccountName } from "../load/ledger.ts";
+import type { Log, LogsQuery } from "../log/contract.ts";
 import type { RaftEvents, RaftView, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
 import type { DeliverOptions, Published, PublishOptions } from "../router/contract.ts";
 import type { NodeRequestHandler, NodeRequestOptions } from "../router/node_requests.ts";
@@ -342,6 +343,13 @@ export interface Cluster {
    * returned.
    */
   user(userId: string): User;
+  /**
+   * Returns the log with this name, such as `answers/123`, whether it exists or not. Throws `invalid-option` if the name
+   * is invalid.
+   */
+  log(name: string): Log;
+  /** Resolves with the names of the logs, in order. */
+  logs(query?: LogsQuery): Promise<string[]>;
   /**
    * Registers the handler for `requestNode()` calls with this name, from any node including this one.
    * `handler` gets the data and the nodeId of the calling node, and returns text, bytes or a promise of them.

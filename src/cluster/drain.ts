@@ -158,6 +158,11 @@ export class Drain {
     );
   }
 
+  /** Waits until `condition` holds, or until the deadline of the shutdown. */
+  async awaitCondition(condition: () => boolean): Promise<void> {
+    await this.#until(Infinity, condition);
+  }
+
   async #run(noticeMs: number, deadlineMs: number): Promise<DrainReport> {
     const { clock, directory, redirects, statuses, streams } = this.#parts;
     const startedAt = clock.now();

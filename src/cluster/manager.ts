@@ -34,6 +34,7 @@ import type {
 import { Drain, type DrainParts } from "./drain.ts";
 import { type DrainSettings, resolveDrainOptions } from "./drain_options.ts";
 import { Joining } from "./joining.ts";
+import { NodeLogs } from "./node_logs.ts";
 import { NodeStatuses } from "./node_status.ts";
 import { type ResolvedOptions, routerOptionsOf, streamOptionsOf } from "./options.ts";
 import { NO_RAFT, Overview } from "./overview.ts";
@@ -61,6 +62,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly nodeId: string;
   readonly #parts: ClusterParts;
   readonly #streams: ClusterStreams;
+  readonly #logs: NodeLogs;
   readonly #channels: Channels;
   readonly #nodeRequests: NodeRequests;
   readonly #statuses: NodeStatuses;
@@ -92,6 +94,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       options: streamOptionsOf(options),
     });
     const routerOptions = { ...ROUTER_DEFAULTS, ...routerOptionsOf(options) };
+    this.#logs = new NodeLogs(links, raft, options);
     this.#channels = new Channels({
       links,
       directory,
@@ -142,6 +145,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       ...parts,
       streams: this.#streams,
       channels: this.#channels,
+      logs: this.#logs,
       nodeRequests: this.#nodeRequests,
       turnAway: (endpoint, ownId, requestUrl) => this.#turnAway(endpoint, ownId, requestUrl),
     });
@@ -223,7 +227,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     });
     this.#rebalance?.start();
     try {
-      await raft?.start();
+      await Promise.all([this.#logs.start(), raft?.start()]);
       await links.start();
       this.#joining.start();
     } catch (thrown) {
@@ -315,6 +319,11 @@ export class ClusterManager implements Cluster, AsyncDisposable {
 
   readonly channel: Cluster["channel"] = (name) => this.#channels.handles.channel(name);
   readonly user: Cluster["user"] = (userId) => this.#channels.handles.user(userId);
+
+  // --- Logs ---
+
+  readonly log: Cluster["log"] = (name) => this.#logs.log(name);
+  readonly logs: Cluster["logs"] = (query) => this.#logs.list(query);
 
   // --- Requests between nodes ---
 
@@ -564,6 +573,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     const { links, directory, router, raft } = this.#parts;
     if (this.#state === "running") this.#state = "leaving";
     const report = await this.#drain.run(settings, true);
+    if (!this.#logs.leave()) await this.#drain.awaitCondition(() => this.#logs.leave());
     this.#state = "stopped";
     this.#health?.cancel();
     this.#rebalance?.stop();
@@ -573,6 +583,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#joining.stop();
     this.#channels.stop();
     this.#nodeRequests.stop();
+    const logsStopped = this.#logs.stop();
     await this.#drain.awaitSentMessages();
     await links.stop();
     raft?.stop();
@@ -580,6 +591,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     directory.stop();
     this.#channels.end();
     for (const connection of [...directory.localConnections()]) this.#connections.forget(connection);
+    await logsStopped;
     return report;
   }
 

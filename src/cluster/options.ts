@@ -28,6 +28,8 @@ import { type Secret, SECRET_RULE } from "../lib/secret.ts";
 import { TLS_FILES_RULE, type TlsFiles } from "../net/tls_files.ts";
 import { utf8Length } from "../lib/codec/utf8_length.ts";
 import { LINK_DEFAULTS, type LinkOptions } from "../link/options.ts";
+import type { LogsOptions } from "../log/contract.ts";
+import { isObject, resolveLogsOptions } from "../log/options.ts";
 import {
   LISTED_NODES_MAX,
   RAFT_NODE_DEFAULTS,
@@ -93,7 +95,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    */
   readonly redisConnectionString?: string | undefined;
   /**
-   * Certificates and checks for TLS to Redis, for the transport and for the `witness`. Default: the server must have
+   * Certificates and checks for TLS to Redis, for the transport, the `witness` and the `logs`. Default: the server must have
    * a certificate for its host name, from a CA that the runtime trusts.
    */
   readonly redisTls?: BrokerTls | undefined;
@@ -236,6 +238,11 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    * Default: one for each 32 KB of the memory that the process may use, at most 200,000.
    */
   readonly nodeSubscriptionsMax?: number | undefined;
+  /**
+   * Where logs and the history of channels are kept, how large they may be, and whether clients may use logs: `store`,
+   * `bytesMax`, `appendBytesMax` and `clients`. Default: the nodes keep them, and clients cannot use logs.
+   */
+  readonly logs?: LogsOptions | undefined;
   /** Whether this node takes part in leader elections and holds the replicated state. Default true. */
   readonly raft?: boolean | undefined;
   /**
@@ -244,7 +251,7 @@ export interface ClusterOptions extends DeprecatedClusterOptions {
    * port, such as Cloudflare Workers.
    */
   readonly guest?: boolean | undefined;
-  /** The folder in which SQLite stores the replicated state. Default: the state is only in memory. */
+  /** The folder in which SQLite stores the replicated state and the logs. Default: they are only in memory. */
   readonly dataDir?: string | undefined;
   /**
    * How many nodes must be connected before the first leader is elected, not counting a witness. Default:
@@ -350,6 +357,7 @@ const DEFAULTS: Omit<ResolvedOptions, "nodeId"> = {
   clockSkewMaxMs: DIRECTORY_DEFAULTS.clockSkewMaxMs,
   rebalance: false,
   ...CHANNELS_DEFAULTS,
+  logs: {},
   raft: true,
   guest: !isServerRuntime(),
   dataDir: undefined,
@@ -433,6 +441,7 @@ const RULES: OptionRules<CurrentOptions> = {
   channels: [isChannelOptions, 'an object such as { "room:*": { presence: true, leaveDelayMs: 5_000 } }'],
   connectionChannelsMax: [whole(1, BYTES_MAX), "a number above 0"],
   nodeSubscriptionsMax: [whole(1, BYTES_MAX), "a number above 0"],
+  logs: [isObject, 'an object such as { store: "redis://host:6379" }'],
   raft: [oneOf(true, false), "true or false"],
   guest: [oneOf(true, false), "true or false"],
   dataDir: [text, "a folder"],
@@ -486,6 +495,7 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
     );
   }
   ticksOf(resolved);
+  resolveLogsOptions(resolved.logs, resolved.dataDir);
   checkRedisOptions(resolved);
   // Trimming would cut this node off from the running ones, or from its files.
   for (const option of ["secret", "clusterName", "nodeId", "dataDir"] as const) {
@@ -501,13 +511,14 @@ export function resolveOptions(written: ClusterOptions): ResolvedOptions {
 }
 
 /** Checks the URL of a witness in Redis, and that `redisTls` has an effect. The transport checks its own URL. */
-function checkRedisOptions({ witness, redisTls, redisConnectionString = "" }: ResolvedOptions): void {
+function checkRedisOptions({ witness, redisTls, logs, redisConnectionString = "" }: ResolvedOptions): void {
   const witnessUsesTls = witness?.includes("//") === true && parseRedisUrl(witness, "witness").usesTls;
   checkBrokerTls(redisTls, "redisTls");
-  if (redisTls === undefined || witnessUsesTls || /^\W*rediss/i.test(redisConnectionString)) return;
+  const usesTls = [redisConnectionString, logs.store ?? ""].some((url) => /^\W*rediss/i.test(url));
+  if (redisTls === undefined || witnessUsesTls || usesTls) return;
   throw new FlotillaError(
     "invalid-option",
-    "redisTls has no effect, because neither redisConnectionString nor witness begins with rediss",
+    "redisTls has no effect, because neither redisConnectionString nor witness nor logs.store begins with rediss",
   );
 }
 

@@ -5,6 +5,7 @@ import { saltedKey } from "../lib/collections/name_map.ts";
 import { isPlainObject } from "../lib/plain_object.ts";
 import { type Owner, Scheduler } from "../load/scheduler.ts";
 import { STEPS_PER_MS, TimeShare } from "../load/time_share.ts";
+import { checkLogName } from "../log/names.ts";
 import type { Grant, IdentityCopy } from "./admission.ts";
 import type { ChannelAccess, Identity, RouteOptions, Serving } from "./serving.ts";
 import { DECISION_MS_MAX, withDeadline } from "./with_deadline.ts";
@@ -114,7 +115,7 @@ export class ClientRights {
     const salted = saltedKey(channel);
     const waiting = this.#waiting.get(salted);
     if (waiting !== undefined) waiting.revocations++;
-    for (const action of ["subscribe", "publish", "presence"] as const) {
+    for (const action of ["subscribe", "publish", "presence", "history"] as const) {
       this.#forget(keyOf(action, salted));
     }
     this.#trim();
@@ -161,7 +162,8 @@ export class ClientRights {
     onRefused?: OnRefused,
     requests?: () => number,
   ): Promise<Grant> {
-    checkChannelName(channel);
+    if (kindOf(action) === "log") checkLogName(channel);
+    else checkChannelName(channel);
     const salted = saltedKey(channel);
     const key = keyOf(action, salted);
     let deadline: number | undefined;
@@ -258,14 +260,14 @@ export class ClientRights {
     const refuse = (why: string): FlotillaError => this.#refusal("unauthorized", action, name, why);
     if (this.#authorize === undefined) {
       if (this.#serving.dev) return {};
-      throw refuse("the server has no option authorize, which decides who may use channels");
+      throw refuse("the server has no option authorize, which decides who may use channels and logs");
     }
     const authorize = this.#authorize;
     let verdict: Verdict;
     try {
       // Reading the identity and the answer runs their getters, which may throw.
       const identity = withConnectionId(this.#identity, this.#connectionId);
-      const decide = (): unknown => authorize({ identity, kind: "channel", name, action });
+      const decide = (): unknown => authorize({ identity, kind: kindOf(action), name, action });
       // Do not store the answer in a local variable: it would stay in memory during `#paceAnswer()`.
       verdict = await this.#inTurn(action, name, decide).then((answer) => this.#verdictOf(action, answer));
     } catch (thrown) {
@@ -379,6 +381,10 @@ export const VERBS = {
   subscribe: "subscribe to channel",
   publish: "publish in channel",
   presence: "see the members of channel",
+  history: "read the history of channel",
+  read: "read the log",
+  append: "append to the log",
+  stop: "stop the log",
 };
 
 /**
@@ -396,6 +402,10 @@ function withConnectionId(identity: Identity, connectionId: string): ChannelAcce
     return isMethod ? value.bind(original) : value;
   };
   return Object.setPrototypeOf(copy, new Proxy(identity, { get }));
+}
+
+function kindOf(action: Action): ChannelAccess["kind"] {
+  return action === "read" || action === "append" || action === "stop" ? "log" : "channel";
 }
 
 function givenBy({ channels = {} }: IdentityCopy): Map<string, Grant> {

@@ -7,6 +7,7 @@ import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Random } from "../lib/random.ts";
+import type { Logs } from "../log/logs.ts";
 import type { TlsFiles } from "../net/tls_files.ts";
 import type { SocketAcceptor } from "../transport.ts";
 import type { RemoteAddress } from "../sockets/contract.ts";
@@ -109,6 +110,7 @@ export interface Serving {
     | "isFull"
     | "isSubscribed"
   >;
+  readonly logs: Pick<Logs, "store" | "clients" | "appendBytesMax" | "log" | "list">;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;
 }
@@ -164,18 +166,22 @@ export interface Identity {
   readonly expiresAt?: number;
 }
 
-/** A channel action that a client requests: see `RouteOptions.authorize`. */
+/** What a client wants to do in a channel or a log: see `RouteOptions.authorize`. */
 export interface ChannelAccess {
   /**
    * A shallow copy of the identity that `authenticate` returned, plus the client's connectionId. If the
    * identity is a class instance, `this` in its getters and methods is the original object.
    */
   readonly identity: Identity & { readonly connectionId: string };
-  readonly kind: "channel";
-  /** The name of the channel. */
+  /** `log` occurs only with the option `logs: { clients: true }`. */
+  readonly kind: "channel" | "log";
+  /** The name of the channel or the log. */
   readonly name: string;
-  /** `presence`: the client wants to know the members, and who joins and leaves. */
-  readonly action: "subscribe" | "publish" | "presence";
+  /**
+   * In a channel: `subscribe`, `publish`, `presence` (to know the members, and who joins and leaves), or `history` (to
+   * page through earlier messages). In a log: `read`, `append` or `stop`.
+   */
+  readonly action: "subscribe" | "publish" | "presence" | "history" | "read" | "append" | "stop";
 }
 
 /**

@@ -37,7 +37,7 @@ export class Watchers {
   /** Undefined stands for all logs. */
   changed(name: string | undefined): void {
     const wasIdle = this.#due.size === 0;
-    if (name === undefined) for (const watched of this.#byName.values()) this.#due.add(watched);
+    if (name === undefined) { for (const watched of this.#byName.values()) this.#due.add(watched); }
     else {
       const watched = this.#byName.get(name);
       if (watched !== undefined) this.#due.add(watched);

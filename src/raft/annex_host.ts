@@ -37,7 +37,9 @@ export function annexHost(parts: Parts): AnnexHost {
     snapshot() {
       const { member } = membership;
       // After a restart, the annex is ahead of the state until the member has applied its log again.
-      if (member === undefined || !isIntact() || member.applied < member.raw.status().commit) return undefined;
+      if (member === undefined || !isIntact() || member.applied < member.raw.status().commit) {
+        return undefined;
+      }
       const snapshot = member.snapshot();
       return snapshot.index === member.applied
         ? { index: snapshot.index, bytes: encodeSnapshot(snapshot) }

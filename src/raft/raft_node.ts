@@ -413,8 +413,11 @@ export class RaftNode implements LinkService, RaftPart {
     // Although peers are authenticated, a message is accepted only if `from` is the peer's own raftId.
     const isGenuine = this.#peers.identity(session)?.raftId === message.from;
     if (isGenuine && active?.state.clusterId === clusterId) {
-      if (message.type === "snapshot" && this.#annex !== undefined && active.needsAnnexFor(message.snapshot)) {
-        const install = (draft: AnnexDraft | undefined): boolean => this.#install(session, active, message, draft);
+      if (
+        message.type === "snapshot" && this.#annex !== undefined && active.needsAnnexFor(message.snapshot)
+      ) {
+        const install = (draft: AnnexDraft | undefined): boolean =>
+          this.#install(session, active, message, draft);
         return this.#membership.fetch.start(this.#annex, session, install);
       }
       active.step(message);

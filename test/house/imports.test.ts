@@ -127,6 +127,7 @@ const ROOMS: readonly Room[] = [
   {
     room: "raft contract",
     may: ["lib"],
+    types: ["link"],
     because: "contains what the cluster and all rooms of Raft share",
   },
   ...RAFT.slice(3).map((room, index) => ({

@@ -65,7 +65,8 @@ export class Calls implements LinkService {
   ): void {
     this.#handlers.set(
       topic.number,
-      async (bytes, from) => encode(topic.result, await handler(decode(topic.argument, bytes, "a call"), from)),
+      async (bytes, from) =>
+        encode(topic.result, await handler(decode(topic.argument, bytes, "a call"), from)),
     );
   }
 
@@ -101,7 +102,9 @@ export class Calls implements LinkService {
 
   /** Handles a frame from a peer. Throws `malformed` if it is invalid. */
   frame(session: Session, _lane: Lane, frame: Bytes): void {
-    const reader = new ByteReader(frame, "a frame about logs"), kind = reader.byte(), number = reader.varint();
+    const reader = new ByteReader(frame, "a frame about logs"),
+      kind = reader.byte(),
+      number = reader.varint();
     if (kind === ANSWER) return this.#requests.answered(session, number, reader.rest());
     if (kind === ERROR) {
       const error = new FlotillaError(knownErrorCode(reader.text(Infinity)), reader.text(Infinity));

@@ -44,6 +44,7 @@ export class LogCopy implements Annex {
   #proposed: { readonly id: number; results?: readonly Written[] } | undefined;
   /** Whether the copy has been up to date at some time since it was loaded or replaced. */
   #hasCaughtUp = false;
+  #isCatchingUp = false;
   #isSweeping = false;
 
   constructor(context: CopyContext) {
@@ -157,18 +158,29 @@ export class LogCopy implements Annex {
         discard: () => end(() => fetch.discard()),
       };
     } catch (thrown) {
-      end(() => thrown instanceof FlotillaError && thrown.code === "storage-failed" ? fetch.abandon() : fetch.discard());
+      end(() =>
+        thrown instanceof FlotillaError && thrown.code === "storage-failed"
+          ? fetch.abandon()
+          : fetch.discard()
+      );
       throw thrown;
     }
   }
 
   beat(leads: boolean): void {
     this.#loans.beat();
+    // Afterwards, reads need no leader. Clients return just when a node has died, which may have been the leader.
+    if (!this.#hasCaughtUp && !this.#isCatchingUp && this.host.obstacle() === undefined) {
+      this.#isCatchingUp = true;
+      void this.#catchUp().catch(() => {}).then(() => this.#isCatchingUp = false);
+    }
     if (!leads || this.#isSweeping) return;
     const due = this.#sweep.next(this.#table.timed);
     if (due.length === 0) return;
     this.#isSweeping = true;
-    void Promise.allSettled(due.map((change) => this.writes.add(change))).then(() => this.#isSweeping = false);
+    void Promise.allSettled(due.map((change) => this.writes.add(change))).then(() =>
+      this.#isSweeping = false
+    );
   }
 
   #replace(change: () => unknown): void {

@@ -48,7 +48,9 @@ export class Execution {
     const found = this.#aged(name), head = exists(found) ? found : undefined;
     switch (change.kind) {
       case "create":
-        return head === undefined ? this.#append(name, found, { ...change, kind: "append" }) : written("exists", head);
+        return head === undefined
+          ? this.#append(name, found, { ...change, kind: "append" })
+          : written("exists", head);
       case "append":
         return this.#append(name, found, change);
       case "stop":
@@ -57,7 +59,9 @@ export class Execution {
         if (found !== undefined) this.#table.delete(found);
         return written(head === undefined ? "not-found" : "done");
       case "touch":
-        if (head !== undefined) this.#change(head, () => head.writtenAt = Math.max(head.writtenAt, this.#batch.time));
+        if (head !== undefined) {
+          this.#change(head, () => head.writtenAt = Math.max(head.writtenAt, this.#batch.time));
+        }
         return written(head === undefined ? "not-found" : "done", head);
       case "expire":
         if (head === undefined) return written("not-found");
@@ -132,7 +136,12 @@ export class Execution {
     return written("done", head);
   }
 
-  #hasRoom(head: Head | undefined, { retain }: LogSettings, append: Append, known: Producer | undefined): boolean {
+  #hasRoom(
+    head: Head | undefined,
+    { retain }: LogSettings,
+    append: Append,
+    known: Producer | undefined,
+  ): boolean {
     const table = this.#table, { bytesMax, headBytesMax } = this.#batch;
     const isNewProducer = append.producer !== undefined && known === undefined &&
       (head?.producers?.size ?? 0) < PRODUCERS_MAX;

@@ -72,7 +72,9 @@ export class Fetch {
       const own = this.#continued.get(head);
       if (own === undefined) this.#table.discard(head.key);
       // The log's next entries will get these positions.
-      else if (own.count < head.count) shelf.dropBlocks(own.key, own.count + 1, head.count, Number.MAX_SAFE_INTEGER);
+      else if (own.count < head.count) {
+        shelf.dropBlocks(own.key, own.count + 1, head.count, Number.MAX_SAFE_INTEGER);
+      }
     }
     shelf.commit();
   }
@@ -84,7 +86,9 @@ export class Fetch {
 
   async #ask<Argument, Result>(topic: Topic<Argument, Result>, argument: Argument): Promise<Result> {
     const result = await this.#calls.call(this.#peer, topic, argument, LOAN_MS);
-    if (this.#isOver) throw new FlotillaError("aborted", `cannot ${topic.action}: this node's copy has changed`);
+    if (this.#isOver) {
+      throw new FlotillaError("aborted", `cannot ${topic.action}: this node's copy has changed`);
+    }
     return result;
   }
 
@@ -105,7 +109,9 @@ export class Fetch {
     for (const each of wanted) {
       const head = this.#heads[each.head] as Head;
       let { from } = each;
-      while (from <= each.to && !reader.done) blocks.append(head, from++, reader.varint(), reader.bytes(Infinity));
+      while (from <= each.to && !reader.done) {
+        blocks.append(head, from++, reader.varint(), reader.bytes(Infinity));
+      }
       blocks.shelve(head);
       if (from <= each.to) missing.push({ ...each, from });
     }

@@ -170,7 +170,9 @@ export function infoOf(head: HeadFields): LogInfo {
   };
 }
 
-export function deletedAt({ settings: { ttlMs = Infinity, expiresAt = Infinity }, writtenAt }: HeadFields): number {
+export function deletedAt(
+  { settings: { ttlMs = Infinity, expiresAt = Infinity }, writtenAt }: HeadFields,
+): number {
   return Math.min(writtenAt + ttlMs, expiresAt);
 }
 

@@ -18,7 +18,9 @@ const RESULT: Codec<Written | FlotillaError> = {
     writer.text(result.message);
   },
   read: (reader) =>
-    FLAG.read(reader) ? new FlotillaError(knownErrorCode(TEXT.read(reader)), TEXT.read(reader)) : WRITTEN.read(reader),
+    FLAG.read(reader)
+      ? new FlotillaError(knownErrorCode(TEXT.read(reader)), TEXT.read(reader))
+      : WRITTEN.read(reader),
 };
 
 export const WRITE: Topic<readonly NamedChange[], readonly (Written | FlotillaError)[]> = {

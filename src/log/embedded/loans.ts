@@ -43,7 +43,12 @@ export const OPEN: Topic<void, Terms> = {
 /** A piece of the snapshot, from the given byte on. */
 export const SNAPSHOT: Topic<number, Uint8Array> = { number: 1, action, argument: NUMBER, result: BYTES };
 /** Some encoded heads, from the given number on. */
-export const HEADS: Topic<number, readonly Uint8Array[]> = { number: 2, action, argument: NUMBER, result: list(BYTES) };
+export const HEADS: Topic<number, readonly Uint8Array[]> = {
+  number: 2,
+  action,
+  argument: NUMBER,
+  result: list(BYTES),
+};
 /** The first of the wanted entries, each as `time | length | bytes`. */
 export const ENTRIES: Topic<readonly Wanted[], Uint8Array> = {
   number: 3,
@@ -68,7 +73,12 @@ export class Loans {
   /** For each recent borrower, the Raft index of its loan, and when it last asked. */
   readonly #recent = new Map<Session, { readonly index: number; askedAt: number }>();
 
-  constructor(calls: Calls, host: Pick<AnnexHost, "snapshot">, table: () => LogTable, clock: Pick<Clock, "now">) {
+  constructor(
+    calls: Calls,
+    host: Pick<AnnexHost, "snapshot">,
+    table: () => LogTable,
+    clock: Pick<Clock, "now">,
+  ) {
     this.#clock = clock;
     calls.handle(OPEN, (_, from) => this.#open(from, table(), host.snapshot()));
     calls.handle(SNAPSHOT, (at, from) => this.#loanOf(from).snapshot.subarray(at, at + PIECE_BYTES));
@@ -96,7 +106,9 @@ export class Loans {
   }
 
   #open(session: Session, table: LogTable, snapshot: ReturnType<AnnexHost["snapshot"]>): Terms {
-    if (snapshot === undefined) throw new FlotillaError("unavailable", `cannot ${action}: it has no current copy`);
+    if (snapshot === undefined) {
+      throw new FlotillaError("unavailable", `cannot ${action}: it has no current copy`);
+    }
     this.#end(session);
     const frozen = new Map<Head, Bytes>(), heads = table.all();
     const freeze = (head: Head): void => void (frozen.has(head) || frozen.set(head, encode(HEAD, head)));

@@ -1,3 +1,4 @@
+import { ZERO_OFFSET } from "../../lib/offset.ts";
 import type { Query, Slice, StoredEntry } from "../store.ts";
 import { exists, type Head, infoOf, offsetAt, positionAt } from "./head.ts";
 import type { LogTable } from "./table.ts";
@@ -6,7 +7,7 @@ import type { LogTable } from "./table.ts";
 export function sliceOf(table: LogTable, name: string, query: Query, generation: number): Slice {
   const head = table.get(name), isStopRequested = head?.isStopRequested ?? false;
   const { offset } = query, isForward = query.direction === "forward";
-  const hasOffset = isForward && offset !== undefined;
+  const hasOffset = isForward && offset !== undefined && (offset !== ZERO_OFFSET || (head?.dropped ?? 0) > 0);
   if (head === undefined || !exists(head)) {
     return { info: undefined, isStopRequested, entries: [], start: "", isCompacted: hasOffset, generation };
   }

@@ -50,7 +50,9 @@ export class EmbeddedLogStore implements LogStore {
     const calls = this.#calls = new Calls(links, clock);
     const watchers = this.#watchers = new Watchers((name, isWatched) => this.#toggled(name, isWatched));
     const attach = raft?.attach?.bind(raft);
-    this.#copy = attach && new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
+    this.#copy = attach &&
+      new LogCopy({ ...context, attach, calls, changed: (name) => watchers.changed(name) });
+    this.#trusted = this.#copy;
     this.#hosting = new Hosting(calls, () => this.#state === "running" ? this.#ownCopy : undefined, watchers);
     this.#writes = new WriteQueue(clock, timeoutMs, (changes) => this.#submit(changes));
     calls.handle(CHANGED, (name) => watchers.changed(name));
@@ -73,18 +75,24 @@ export class EmbeddedLogStore implements LogStore {
   stop(): Promise<void> {
     this.#state = "stopped";
     this.#check?.cancel();
-    for (const writes of [this.#writes, this.#copy?.writes]) writes?.stop(notRunning("write to a log", false));
+    for (const writes of [this.#writes, this.#copy?.writes]) {
+      writes?.stop(notRunning("write to a log", false));
+    }
     this.#calls.stop();
     this.#watchers.changed(undefined);
     return Promise.resolve();
   }
 
   write(name: string, change: Write): Promise<Written> {
-    return this.#writes.add({ name, change });
+    const direct = this.#writes.isIdle ? this.#ownCopy?.writes : undefined;
+    return (direct ?? this.#writes).add({ name, change });
   }
 
   read(name: string, query: Query): Promise<Slice> {
-    const readFrom = async (source: LogCopy | Session, read: (query: Query) => Promise<Slice>): Promise<Slice> => {
+    const readFrom = async (
+      source: LogCopy | Session,
+      read: (query: Query) => Promise<Slice>,
+    ): Promise<Slice> => {
       if (source === this.#trusted) return await read(query);
       const slice = await read({ ...query, isFresh: true });
       this.#trusted = source;
@@ -98,7 +106,11 @@ export class EmbeddedLogStore implements LogStore {
   }
 
   list(query: ListQuery): Promise<string[]> {
-    return this.#use(LIST, (copy) => copy.list(query), async (host) => [...await this.#call(host, LIST, query)]);
+    return this.#use(
+      LIST,
+      (copy) => copy.list(query),
+      async (host) => [...await this.#call(host, LIST, query)],
+    );
   }
 
   watch(name: string, changed: () => void): Unsubscribe {
@@ -108,12 +120,20 @@ export class EmbeddedLogStore implements LogStore {
   #submit(changes: readonly NamedChange[]): Promise<readonly (Written | FlotillaError)[]> {
     return this.#use(
       WRITE,
-      (copy) => Promise.all(changes.map((change) => copy.writes.add(change).catch((error: FlotillaError) => error))),
-      (host) =>
-        this.#call(host, WRITE, changes).catch((cause: unknown) => {
+      (copy) =>
+        Promise.all(changes.map((change) => copy.writes.add(change).catch((error: FlotillaError) => error))),
+      async (host) => {
+        // Writes that wait in the own copy were made earlier.
+        while (this.#copy?.writes.isIdle === false && this.#state !== "stopped") {
+          await sleep(this.#context.clock, RETRY_MS);
+        }
+        return await this.#call(host, WRITE, changes).catch((cause: unknown) => {
           if (!hasCode(cause, "node-lost") && !hasCode(cause, "not-running")) throw cause;
-          throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, { cause });
-        }),
+          throw new FlotillaError("timeout", `${reasonOf(cause)}; the write may have taken effect`, {
+            cause,
+          });
+        });
+      },
     );
   }
 
@@ -144,7 +164,11 @@ export class EmbeddedLogStore implements LogStore {
   }
 
   /** The host needs up to two of its own timeouts: one for the batch before, and one for this call. */
-  #call<Argument, Result>(host: Session, topic: Topic<Argument, Result>, argument: Argument): Promise<Result> {
+  #call<Argument, Result>(
+    host: Session,
+    topic: Topic<Argument, Result>,
+    argument: Argument,
+  ): Promise<Result> {
     return this.#calls.call(host, topic, argument, 2.5 * this.#context.timeoutMs);
   }
 

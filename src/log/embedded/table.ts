@@ -26,7 +26,11 @@ export interface Counters {
 }
 
 /** This encoding is stored. */
-export const COUNTERS: Codec<Counters> = record<Counters>({ applied: NUMBER, lastEra: NUMBER, eraFloor: NUMBER });
+export const COUNTERS: Codec<Counters> = record<Counters>({
+  applied: NUMBER,
+  lastEra: NUMBER,
+  eraFloor: NUMBER,
+});
 
 export class LogTable {
   readonly shelf: Shelf | undefined;
@@ -169,7 +173,9 @@ export class LogTable {
   save(isForced: boolean): void {
     const isMuch = this.#unsavedBytes >= UNSAVED_BYTES_MAX || this.#unsaved.size >= UNSAVED_HEADS_MAX ||
       (this.#garbage.size > 0 && this.#unsaved.size === 0 && this.borrowers.size === 0);
-    if (this.shelf === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) return;
+    if (this.shelf === undefined || !(isMuch || (isForced && this.#savedAt !== this.counters.applied))) {
+      return;
+    }
     this.stage();
     let left = this.borrowers.size === 0 ? DROPS_MAX : 0;
     for (const [key, position] of this.#garbage) {

@@ -47,7 +47,7 @@ export class WriteQueue {
   add({ name, change }: NamedChange): Promise<Written> {
     if (this.#stopped !== undefined) return Promise.reject(this.#stopped);
     let bytes = CHANGE_BYTES;
-    if ("entries" in change) for (const entry of change.entries) bytes += entry.byteLength + 2;
+    if ("entries" in change) { for (const entry of change.entries) bytes += entry.byteLength + 2; }
     if (this.#bytes + bytes > WAITING_BYTES_MAX) {
       const why = `${WAITING_BYTES_MAX} bytes are already waiting on this node; await the earlier writes`;
       return Promise.reject(new FlotillaError("backpressure", `cannot write to a log: ${why}`));

@@ -258,7 +258,8 @@ export class RaftMember {
       const entries = this.storage.entries(applied + 1, lastIndex + 1, SNAPSHOT_BYTES) ?? [];
       if (entries.length === 0) break;
       for (const entry of entries) {
-        const command = entry.type === "normal" && forAnnex(entry.index, state.apply(entry.index, entry.data));
+        const command = entry.type === "normal" &&
+          forAnnex(entry.index, state.apply(entry.index, entry.data));
         if (command) rest.push(command);
         applied = entry.index;
       }
@@ -361,7 +362,9 @@ export function openAnnex(annex: Annex, storage: RaftStorage): void {
     if (snapshot === undefined || annex.applied >= annexIndexOf(snapshot.data)) return;
     throw new FlotillaError("malformed", "they are older than the snapshot");
   } catch (cause) {
-    const why = `they are damaged (${reasonOf(cause)}): move the node's files away, and it copies them from a peer`;
+    const why = `they are damaged (${
+      reasonOf(cause)
+    }): move the node's files away, and it copies them from a peer`;
     throw new FlotillaError("malformed", `cannot use the logs in dataDir: ${why}`, { cause });
   }
 }

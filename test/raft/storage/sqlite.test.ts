@@ -271,11 +271,11 @@ describe("a storage file", () => {
 
   test("a storage file is refused if it has a newer format", async () => {
     const { folder, file } = await filledFolder();
-    run(file, "PRAGMA user_version = 3");
+    run(file, "PRAGMA user_version = 4");
     await refused(
       folder,
       "invalid-option",
-      "it has format 3, but this version of Flotilla reads formats 1 to 2",
+      "it has format 4, but this version of Flotilla reads formats 1 to 3",
     );
   });
 

@@ -1,0 +1,61 @@
+import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import type { ProducerMark, Written } from "./store.ts";
+
+/** Whether the store may answer if it is asked again. */
+export function isPassing(thrown: unknown): boolean {
+  return (["no-leader", "unavailable", "timeout", "backpressure"] as const).some((code) =>
+    hasCode(thrown, code)
+  );
+}
+
+/**
+ * Returns the offset of an append that was done, now or before. Throws if it was refused. `action` completes
+ * "cannot …" in the error.
+ */
+export function offsetOfAppend(written: Written, action: string, mark?: ProducerMark): string {
+  const { outcome, offset, producer: latest } = written, id = shown(mark?.id);
+  const refuse = (code: FlotillaError["code"], why: string): never => {
+    throw new FlotillaError(code, `cannot ${action}: ${why}`);
+  };
+  switch (outcome) {
+    case "done":
+    case "exists":
+      return offset;
+    case "duplicate":
+      return latest?.sequence !== mark?.sequence || latest?.checksum === mark?.checksum
+        ? latest?.offset ?? offset
+        : refuse(
+          "conflict",
+          `the producer ${id} has appended other data as sequence ${mark?.sequence}; give each producer its own id`,
+        );
+    case "fenced":
+      return refuse("conflict", `another producer with the id ${id} has the higher epoch ${latest?.epoch}`);
+    case "gap": {
+      const expected = latest !== undefined && latest.epoch === mark?.epoch ? latest.sequence + 1 : 0;
+      return refuse(
+        "conflict",
+        `the producer ${id} must continue with sequence ${expected}, not ${mark?.sequence}`,
+      );
+    }
+    case "wrong-type":
+    case "out-of-order":
+      return refuse("conflict", "the content type or the order does not fit the log");
+    case "not-found":
+      return refuse("not-found", "it does not exist");
+    case "closed":
+      return refuse("closed", "it is closed");
+    case "full":
+      return refuse(
+        "store-full",
+        "the store is full; delete logs, give them retain or ttlMs, or raise logs.bytesMax",
+      );
+  }
+}
+
+/** Throws `too-large` if an append has more than `appendBytesMax` bytes. */
+export function checkAppendBytes(bytes: number, appendBytesMax: number, action: string): void {
+  if (bytes <= appendBytesMax) return;
+  const why =
+    `it has ${bytes} bytes, and logs.appendBytesMax is ${appendBytesMax}; split it, or raise the limit`;
+  throw new FlotillaError("too-large", `cannot ${action}: ${why}`);
+}

@@ -1,0 +1,25 @@
+import { OrderedNameMap } from "../lib/collections/name_map.ts";
+import type { LogStore, Slice } from "./store.ts";
+
+/**
+ * Returns a store in which equal reads share one result if they begin together. That is so for all readers that have
+ * waited at the end of a log when it changes.
+ */
+export function withSharedReads(store: LogStore): LogStore {
+  const begun = new OrderedNameMap<Promise<Slice>>();
+  return {
+    start: () => store.start(),
+    stop: () => store.stop(),
+    write: (name, write) => store.write(name, write),
+    list: (query) => store.list(query),
+    watch: (name, changed) => store.watch(name, changed),
+    read(name, query) {
+      if (query.isFresh) return store.read(name, query);
+      const key = `${query.direction} ${query.offset} ${query.limit} ${query.bytesMax} ${name}`;
+      if (begun.size === 0) queueMicrotask(() => begun.clear());
+      const slice = begun.get(key) ?? store.read(name, query);
+      begun.set(key, slice);
+      return slice;
+    },
+  };
+}
