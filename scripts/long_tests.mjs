@@ -53,6 +53,9 @@ export const LONG_TESTS = {
   "test/stream/processes/upload.mixed.test.ts": [],
 
   // --- Brokers that fail. `npm test` runs redis_faults.test.ts. ---
+  "test/log/redis/cluster_faults.test.ts": [],
+  "test/log/redis/sentinel_faults.test.ts": [],
+  "test/log/redis/server_faults.test.ts": [],
   "test/processes/broker_refusals.mixed.test.ts": [],
   "test/processes/no_broker.mixed.test.ts": [],
   "test/transports/brokers/hybrid_faults.test.ts": [],

@@ -115,6 +115,11 @@ export const LIMITS = {
     ["a client's channel requests", `${percent(constant("SHARE", "time_share.ts"))} of a core, after ${time(constant("BURST_MS", "time_share.ts"))} at once`, "they wait"],
     ["log lines with the same message", `${count(constant("LINES_MAX"))} in ${time(constant("PERIOD_MS"))}`, "they are only counted"],
   ],
+  "Logs in Redis": [
+    ["waiting for Redis or a new master", time(constant("REDIS_WAIT_MS_MAX")), "`unavailable`"],
+    ["waiting for an answer of Redis", time(constant("REDIS_SILENCE_MS")), "a write gets `timeout`; a read is repeated"],
+    ["calls that wait for Redis", bytes(constant("REDIS_WAITING_BYTES_MAX")), "`backpressure`"],
+  ],
 };
 
 /** The share of the memory that all accounts of the ledger may hold together. */

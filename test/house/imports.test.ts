@@ -243,6 +243,7 @@ const ADAPTERS: readonly { readonly files: RegExp; readonly because: string }[] 
     because: "reads certificates with node:fs, and connects with node:net",
   },
   { files: /^transports\/brokers\/\w+_tcp\.ts$/, because: "connections to brokers over TCP" },
+  { files: /^src\/log\/redis\/call_tcp\.ts$/, because: "node-redis takes bytes only as a Buffer" },
   { files: /^src\/socket_io\//, because: "Socket.IO gives applications the Buffer of Node" },
 ];
 

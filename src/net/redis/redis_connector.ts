@@ -21,6 +21,8 @@ export const FAILOVER_CHECK_MS = 2_000;
 export interface RedisConnection {
   /** The requested number of clients, all of one server: the master, or any server of a Redis Cluster. */
   readonly clients: readonly RedisClient[];
+  /** The server of `clients`. */
+  readonly server: RedisServer;
   /** Undefined unless this is a Redis Cluster. */
   readonly shards: RedisShards | undefined;
   /** The major version of the server, or 0 if the server does not tell it. */
@@ -84,7 +86,7 @@ export class RedisConnector {
       }, signal);
     }
     const run: RedisConnection["run"] = (key, work) => shards?.run(key, work) ?? work(client);
-    return { clients, shards, version: facts.version, run };
+    return { clients, server, shards, version: facts.version, run };
   }
 
   #sentinels(signal: AbortSignal): RedisSentinels | undefined {

@@ -1,0 +1,177 @@
+/**
+ * Sends the steps of one bucket to its master. Only one call is on its way at a time, and it takes all steps that
+ * wait. So a busy bucket sends long calls, and a call that Redis has refused can be repeated without reordering writes.
+ */
+import { sleep } from "../../lib/clock.ts";
+import { Deque } from "../../lib/collections/deque.ts";
+import { type ErrorCode, FlotillaError, reasonOf, shown } from "../../lib/errors.ts";
+import type { runScript } from "./call_tcp.ts";
+import { bucketKeys, logKeys } from "./keys.ts";
+import type { Master, Masters } from "./masters.ts";
+import type { Reply, Step } from "./steps.ts";
+import { RETRY_MS, type Surroundings, type Topology } from "./topology.ts";
+
+/** How long a step waits for a master, in milliseconds. */
+const REDIS_WAIT_MS_MAX = 5_000;
+/** How often waiting steps look for their master, in milliseconds. */
+const POLL_MS = 20;
+const CALL_STEPS_MAX = 256;
+const CALL_BYTES_MAX = 1_048_576;
+/** The errors with which Redis, or the beginning of the script, refuses a call for now. Nothing was changed. */
+const NOT_NOW = /^(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|LOADING|BUSY|READONLY|MASTERDOWN|MISCONF|NOREPLICAS|OOM)\b/;
+
+export interface BucketOptions extends Surroundings {
+  readonly topology: Topology;
+  readonly masters: Masters;
+  readonly runScript: typeof runScript;
+  /** A random name of the store object. */
+  readonly storeId: string;
+  readonly bytesMax: number;
+  /** Returns the reason that was last given to `complain`, with its remedy. */
+  trouble(): string;
+}
+
+interface Waiting {
+  readonly step: Step;
+  readonly deadline: number;
+  resolve(result: unknown): void;
+  reject(error: FlotillaError): void;
+}
+
+export class Bucket {
+  readonly #prefix: string;
+  readonly #options: BucketOptions;
+  readonly #queue = new Deque<Waiting>();
+  #isSending = false;
+  #calls = 0;
+  /** Whether a write got no answer. It may still be on its way, so the next call makes Redis refuse it. */
+  #mustFence = false;
+
+  constructor(prefix: string, options: BucketOptions) {
+    this.#prefix = prefix;
+    this.#options = options;
+  }
+
+  run<Result>(step: Step<Result>): Promise<Result> {
+    const { clock } = this.#options;
+    if (!this.#isSending) clock.timer(0, () => void this.#sendAll());
+    this.#isSending = true;
+    const deadline = clock.now() + REDIS_WAIT_MS_MAX;
+    return new Promise((resolve, reject) => this.#queue.pushBack({ step, deadline, resolve, reject }));
+  }
+
+  async #sendAll(): Promise<void> {
+    const { clock, masters, signal, trouble } = this.#options;
+    while (this.#queue.size > 0 && !signal.aborted) {
+      const master = masters.ready(this.#prefix);
+      if (master?.objection !== undefined) {
+        this.#rejectUntil(Infinity, "unsupported", master.objection);
+      } else if (master !== undefined && await this.#send(master, this.#nextCall())) {
+        // The callers that were just answered may add steps in this turn.
+        await sleep(clock, 0);
+      } else if (!signal.aborted) {
+        this.#rejectUntil(clock.now(), "unavailable", trouble());
+        await sleep(clock, master === undefined ? POLL_MS : RETRY_MS);
+      }
+    }
+    this.#rejectUntil(Infinity, "not-running", "this node has stopped");
+    this.#isSending = false;
+  }
+
+  #nextCall(): Waiting[] {
+    const call: Waiting[] = [];
+    for (let bytes = 0; bytes < CALL_BYTES_MAX && call.length < CALL_STEPS_MAX && this.#queue.size > 0;) {
+      const waiting = this.#queue.popFront() as Waiting;
+      call.push(waiting);
+      bytes += waiting.step.bytes;
+    }
+    return call;
+  }
+
+  /** Settles the steps of `call`, or puts them back into the queue. Returns whether the script has run. */
+  async #send(master: Master, call: readonly Waiting[]): Promise<boolean> {
+    const { generation } = master;
+    let answers: readonly unknown[], bytes: Uint8Array;
+    try {
+      ({ answers, bytes } = await master.link.watch(this.#runScript(master, call)));
+    } catch (thrown) {
+      this.#failed(master, call, reasonOf(thrown));
+      return false;
+    }
+    this.#mustFence = false;
+    let at = 0;
+    const reply: Reply = { generation, take: (length) => bytes.subarray(at, at += length) };
+    for (const [index, answer] of answers.entries()) {
+      const { step, resolve, reject } = call[index] as Waiting;
+      if (answer !== false) resolve(step.decode(answer, reply));
+      else reject(failure(step, "unsupported", "a newer release has stored it; upgrade this node"));
+    }
+    this.#putBack(call.slice(answers.length));
+    return true;
+  }
+
+  #runScript(master: Master, call: readonly Waiting[]): ReturnType<typeof runScript> {
+    const { clock, storeId, bytesMax, runScript } = this.#options;
+    const keys = bucketKeys(this.#prefix, storeId);
+    /** By name: the number of each log in this call, counted from 1 as in Lua. */
+    const logs = new Map<string, number>();
+    let bytes = 0;
+    const steps = call.map(({ step }) => {
+      const { name, fields } = step, at = bytes;
+      if (name === undefined) return fields;
+      if (!logs.has(name)) {
+        logs.set(name, logs.size + 1);
+        keys.push(...logKeys(this.#prefix, name));
+      }
+      bytes += step.bytes;
+      return { log: logs.get(name), at, ...fields };
+    });
+    return runScript(master.client, keys, {
+      number: ++this.#calls,
+      fences: this.#mustFence,
+      generation: master.generation,
+      steadyMs: Math.floor(clock.now() - master.steadySince),
+      publish: master.isCluster ? "SPUBLISH" : "PUBLISH",
+      bytesMax,
+      names: [...logs.keys()].map((name) => !name.startsWith("/") && name),
+      steps,
+    }, call.flatMap(({ step }) => step.entries));
+  }
+
+  #failed(master: Master, call: readonly Waiting[], reason: string): void {
+    const { clock, topology, signal, complain, trouble } = this.#options;
+    // If the connection has ended, that was reported with a better reason.
+    if (!master.link.signal.aborted) complain(reason);
+    if (reason.startsWith("NOPERM")) {
+      for (const { step, reject } of call) reject(failure(step, "unsupported", trouble()));
+      return;
+    }
+    topology.doubt();
+    master.steadySince = clock.now();
+    if (NOT_NOW.test(reason)) return this.#putBack(call);
+    this.#putBack(call.filter(({ step }) => !step.isWrite));
+    const why = `${signal.aborted ? "this node has stopped" : trouble()}; the write may have taken effect`;
+    for (const { step, reject } of call.filter(({ step }) => step.isWrite)) {
+      this.#mustFence = true;
+      reject(failure(step, "timeout", why));
+    }
+  }
+
+  #putBack(call: readonly Waiting[]): void {
+    for (const waiting of call.toReversed()) this.#queue.pushFront(waiting);
+  }
+
+  #rejectUntil(time: number, code: ErrorCode, reason: string): void {
+    while (this.#queue.size > 0 && (this.#queue.front() as Waiting).deadline <= time) {
+      const { step, reject } = this.#queue.popFront() as Waiting;
+      reject(failure(step, code, reason));
+    }
+  }
+}
+
+export function failure({ name, isWrite }: Step, code: ErrorCode, reason: string): FlotillaError {
+  const action = name === undefined
+    ? "list the logs"
+    : `${isWrite ? "write" : "read"} the log ${shown(name)}`;
+  return new FlotillaError(code, `cannot ${action} in Redis: ${reason}`);
+}

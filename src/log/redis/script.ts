@@ -1,0 +1,366 @@
+/**
+ * The Lua script that runs all steps of one call atomically. README.md describes the keys, and steps.ts the steps.
+ *
+ * KEYS are those of the bucket, and then those of each log. ARGV[1] is the call as JSON, and ARGV[2] has the bytes of
+ * all new entries. The script returns its answers as JSON, and the bytes of all entries that it has read. Redis does
+ * not undo a script that fails, so everything that can be refused is tried before the first change.
+ */
+import { ERAS_PER_MS } from "../../lib/offset.ts";
+import { EARLY_STOP_MS, PRODUCER_IDLE, PRODUCER_LOST, PRODUCERS_MAX } from "../store.ts";
+
+/** The version of the stored format. */
+const FORMAT = 1;
+/** How long a call that was given up is kept from running late, in milliseconds. */
+const FENCE_MS = 600_000;
+/** After it has read this many bytes, the script leaves the remaining steps to the next call. */
+const ANSWER_BYTES_MAX = 4_194_304;
+/** How many entries, and how many of their bytes, the script loads at once. */
+const PAGE_ENTRIES_MAX = 512;
+const PAGE_BYTES_MAX = 1_048_576;
+/** How many names of expired logs each new log removes from the index. */
+const SWEPT_NAMES_MAX = 8;
+/** A stored entry begins with its time, in this many bytes. */
+export const TIME_BYTES = 6;
+
+const START = `
+local call, newBytes = cjson.decode(ARGV[1]), ARGV[2]
+local FENCE, NAMES, EXPIRIES = KEYS[1], KEYS[2], KEYS[3]
+local clock = redis.call('TIME')
+local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
+local latestEra = now * ${ERAS_PER_MS} + clock[2] % 1000
+local readParts, readBytes = {}, 0
+
+local function whole(number) return string.format('%d', number) end
+local function idOf(era, count) return string.format('%d-%d', era, count) end
+local function earlier(a, b) return a and b and math.min(a, b) or a or b end
+
+if KEYS[4] and not redis.acl_check_cmd(call.publish, KEYS[4], '') then
+  return redis.error_reply('NOPERM this user may not run ' .. call.publish .. ' on the channels of logs')
+end
+if tonumber(redis.call('GET', FENCE) or 0) > call.number then return redis.error_reply('TRYAGAIN a late call') end
+-- This write also shows whether Redis is out of memory, or takes no writes at all.
+local probe = redis.pcall('SET', FENCE, whole(call.number), 'XX', 'KEEPTTL')
+local isOutOfMemory = type(probe) == 'table' and probe.err ~= nil
+if isOutOfMemory then
+  if not string.find(probe.err, 'OOM') then return redis.error_reply('TRYAGAIN ' .. probe.err) end
+  -- After any write that needs no memory, Redis lets a script finish.
+  redis.call('PEXPIRE', FENCE, ${FENCE_MS})
+end
+if call.fences then redis.call('SET', FENCE, whole(call.number), 'PX', ${FENCE_MS}) end
+`;
+
+const LOGS = `
+local function newEra(after)
+  latestEra = math.max(latestEra, after) + 1
+  return latestEra
+end
+
+local function clear(log)
+  redis.call('UNLINK', log.key, log.entries, log.producers, log.recency)
+  if log.name then
+    redis.call('ZREM', NAMES, log.name)
+    redis.call('ZREM', EXPIRIES, log.name)
+  end
+  log.head = {}
+end
+
+local function sweepNames()
+  local names = redis.call('ZRANGEBYSCORE', EXPIRIES, '-inf', whole(now), 'LIMIT', 0, ${SWEPT_NAMES_MAX})
+  if #names == 0 then return end
+  redis.call('ZREM', NAMES, unpack(names))
+  redis.call('ZREM', EXPIRIES, unpack(names))
+end
+
+-- Calls visit with the id and the value of up to limit entries, until it returns true.
+local function walk(log, command, from, limit, visit)
+  while limit > 0 do
+    local size = math.min(limit, ${PAGE_ENTRIES_MAX}, math.ceil(${PAGE_BYTES_MAX} / (log.head.longest + 1)))
+    local page = redis.call(command, log.entries, from, command == 'XRANGE' and '+' or '-', 'COUNT', size)
+    for _, entry in ipairs(page) do
+      if visit(entry[1], entry[2][2]) then return end
+    end
+    if #page < size then return end
+    from, limit = '(' .. page[size][1], limit - size
+  end
+end
+
+local function trim(log)
+  local head = log.head
+  local retain = head.settings.retain
+  if not retain then return end
+  local function isSurplus(time)
+    return head.kept > (retain.entries or math.huge) or now - time > (retain.ageMs or math.huge) or
+      head.kept > 1 and head.bytes > math.min(retain.bytes or math.huge, call.bytesMax)
+  end
+  local before, pageSize = head.kept, math.max(2, head.kept + 1 - (retain.entries or head.kept))
+  while head.kept > 0 and isSurplus(head.oldestTime) do
+    local kept = head.kept
+    walk(log, 'XRANGE', '(' .. head.first, pageSize, function(id, value)
+      head.oldestTime = struct.unpack('>I${TIME_BYTES}', value)
+      if not isSurplus(head.oldestTime) then return true end
+      head.first, head.kept, head.bytes = id, head.kept - 1, head.bytes - #value + ${TIME_BYTES}
+    end)
+    if head.kept == kept then break end
+    pageSize = 2 * pageSize
+  end
+  if head.kept == before then return end
+  redis.call('XTRIM', log.entries, 'MAXLEN', whole(head.kept))
+  log.isChanged = true
+end
+
+-- Returns when an open log fails, and why. A producer gets its full time after this node had lost Redis.
+local function failureOf(head)
+  if not head.settings or head.isClosed then return end
+  local idleAt = head.settings.idleMs and head.lastTime + head.settings.idleMs
+  local lostAt = head.holdMs and math.max(head.heldAt, now - call.steadyMs) + head.holdMs
+  local time = earlier(idleAt, lostAt)
+  return time, time == lostAt and '${JSON.stringify(PRODUCER_LOST)}' or '${JSON.stringify(PRODUCER_IDLE)}'
+end
+
+-- Returns in how many milliseconds the log changes without a write, or -1.
+local function dueInMs(head)
+  local time = earlier(failureOf(head), head.expiry)
+  return time and math.max(math.min(time - now, 1e9), 0) or -1
+end
+
+local logs = {}
+local function logAt(index)
+  local log = logs[index]
+  if not log then
+    local at = 4 * index
+    log = { name = call.names[index], key = KEYS[at], entries = KEYS[at + 1] }
+    log.producers, log.recency = KEYS[at + 2], KEYS[at + 3]
+    local packed = redis.call('GET', log.key)
+    log.head = packed and cmsgpack.unpack(packed) or {}
+    log.storedExpiry = log.head.expiry
+    logs[index] = log
+  end
+  if (log.head.format or ${FORMAT}) ~= ${FORMAT} then return end
+  if log.head.expiry and log.head.expiry <= now then clear(log) end
+  local failsAt, failure = failureOf(log.head)
+  if failsAt and failsAt <= now then
+    log.head.isClosed, log.head.failure, log.isChanged, log.isNews = true, failure, true, true
+  end
+  return log
+end
+
+local function save(log)
+  local head = log.head
+  if head.settings and log.isChanged then trim(log) end
+  if log.isChanged and next(head) then
+    head.format = ${FORMAT}
+    redis.call('SET', log.key, cmsgpack.pack(head))
+    if head.expiry or log.storedExpiry then
+      local keys = head.producerWrites and { log.producers, log.recency } or {}
+      table.insert(keys, log.entries)
+      table.insert(keys, log.key)
+      for _, key in ipairs(keys) do
+        if head.expiry then redis.call('PEXPIREAT', key, whole(head.expiry)) else redis.call('PERSIST', key) end
+      end
+    end
+    if log.name and head.settings then
+      if log.isNew then redis.call('ZADD', NAMES, 0, log.name) end
+      if head.expiry then redis.call('ZADD', EXPIRIES, whole(head.expiry), log.name)
+      elseif log.storedExpiry then redis.call('ZREM', EXPIRIES, log.name) end
+    end
+  end
+  if log.isNews then redis.call(call.publish, log.key, whole(dueInMs(head))) end
+end
+`;
+
+const WRITES = `
+local steps = {}
+
+local function written(outcome, head, producer)
+  return { outcome, head.settings and idOf(head.era, head.count) or '', head.isClosed or false, producer }
+end
+
+local function touch(log)
+  local settings = log.head.settings
+  local expiry = earlier(settings.ttlMs and now + settings.ttlMs, settings.expiresAt)
+  log.head.expiry, log.isChanged = expiry and math.ceil(math.max(expiry, 1)), true
+end
+
+-- Compares bytes, because the operator < follows the locale of the server.
+local function sortsAfter(a, b)
+  for at = 1, math.min(#a, #b) do
+    if a:byte(at) ~= b:byte(at) then return a:byte(at) > b:byte(at) end
+  end
+  return #a > #b
+end
+
+-- Returns why an append is refused, and the latest append of its producer.
+local function refusalOf(log, step)
+  local head, mark = log.head, step.producer
+  local settings = head.settings or step.settings
+  if not settings then return 'not-found' end
+  local known = mark and head.producerWrites and redis.call('HGET', log.producers, mark.id) or nil
+  local sequence = -1
+  if known then
+    local latest = cjson.decode(known)
+    if latest[1] > mark.epoch then return 'fenced', known end
+    if latest[1] == mark.epoch then sequence = latest[2] end
+    if sequence >= mark.sequence then return 'duplicate', known end
+  end
+  if head.isClosed then return 'closed' end
+  if step.mediaType and step.mediaType ~= settings.mediaType then return 'wrong-type' end
+  if mark and sequence < mark.previous then return 'gap', known end
+  if step.order and head.order and not sortsAfter(step.order, head.order) then return 'out-of-order' end
+  if step.replacesSettings then settings = step.settings or settings end
+  if isOutOfMemory and (#step.sizes > 0 or not head.settings) then return 'full' end
+  if #step.sizes > 0 and step.bytes + (settings.retain and 0 or head.bytes or 0) > call.bytesMax then return 'full' end
+end
+
+local function begin(log, settings)
+  local isStopRequested, era = log.head.isStopRequested, newEra(0)
+  clear(log)
+  if log.name then sweepNames() end
+  log.head = {
+    settings = settings, isStopRequested = isStopRequested, createdAt = now, lastTime = now,
+    generation = call.generation, era = era, count = 0, first = idOf(era, 0), kept = 0, bytes = 0, longest = 0,
+  }
+  log.isNew = true
+end
+
+local function addEntries(log, step)
+  local head, at, time = log.head, step.at, struct.pack('>I${TIME_BYTES}', now)
+  if head.generation ~= call.generation then head.generation, head.era = call.generation, newEra(head.era) end
+  if head.kept == 0 then head.oldestTime = now end
+  for _, size in ipairs(step.sizes) do
+    head.count, head.longest = head.count + 1, math.max(head.longest, size)
+    redis.call('XADD', log.entries, idOf(head.era, head.count), 'e', time .. newBytes:sub(at + 1, at + size))
+    at = at + size
+  end
+  head.kept, head.bytes, head.lastTime = head.kept + #step.sizes, head.bytes + step.bytes, now
+end
+
+local function remember(log, mark)
+  local head = log.head
+  local latest = string.format('[%d,%d,%d,"%d-%d"]', mark.epoch, mark.sequence, mark.checksum, head.era, head.count)
+  head.producerWrites = (head.producerWrites or 0) + 1
+  redis.call('ZADD', log.recency, whole(head.producerWrites), mark.id)
+  if redis.call('HSET', log.producers, mark.id, latest) == 1 and redis.call('HLEN', log.producers) > ${PRODUCERS_MAX} then
+    redis.call('HDEL', log.producers, redis.call('ZPOPMIN', log.recency)[1])
+  end
+end
+
+function steps.append(log, step)
+  local refusal, known = refusalOf(log, step)
+  if refusal then return written(refusal, log.head, known) end
+  if not log.head.settings then
+    begin(log, step.settings)
+  elseif step.replacesSettings and step.settings and step.settings.json ~= log.head.settings.json then
+    trim(log)
+    log.head.settings = step.settings
+  end
+  local head = log.head
+  if #step.sizes > 0 then addEntries(log, step) end
+  if step.producer then remember(log, step.producer) end
+  if step.holdMs then head.holdMs, head.heldAt = step.holdMs, now end
+  if step.closes then head.isClosed, head.failure = true, step.failure end
+  head.order, log.isNews = step.order or head.order, true
+  touch(log)
+  return written('done', head)
+end
+
+function steps.create(log, step)
+  return log.head.settings and written('exists', log.head) or steps.append(log, step)
+end
+
+function steps.touch(log)
+  if not log.head.settings then return written('not-found', log.head) end
+  touch(log)
+  return written('done', log.head)
+end
+
+function steps.stop(log)
+  local head = log.head
+  if not head.settings then
+    if isOutOfMemory then return written('full', head) end
+    head.expiry = now + ${EARLY_STOP_MS}
+  end
+  head.isStopRequested, log.isChanged, log.isNews = true, true, true
+  return written('done', head)
+end
+
+function steps.delete(log)
+  if not log.head.settings then return written('not-found', log.head) end
+  clear(log)
+  log.isNews = true
+  return written('done', log.head)
+end
+`;
+
+const READS = `
+function steps.read(log, step)
+  local head = log.head
+  local answer = { isStopRequested = head.isStopRequested, dueInMs = dueInMs(head) }
+  if not head.settings then return answer end
+  trim(log)
+  local last, found, bytes = idOf(head.era, head.count), {}, 0
+  local function take(id, value)
+    bytes = bytes + #value - ${TIME_BYTES}
+    if #found > 0 and bytes > step.bytesMax then return true end
+    table.insert(found, id)
+    table.insert(found, #value)
+    table.insert(readParts, value)
+    readBytes = readBytes + #value
+  end
+  local function newest(from)
+    local entry = redis.call('XREVRANGE', log.entries, from, '-', 'COUNT', 1)[1]
+    return entry and entry[1] or head.first
+  end
+  if step.isBackward then
+    local from = step.id and '(' .. step.id or '+'
+    -- Redis refuses a range that ends before the lowest id.
+    if step.id == '0-0' then from = step.id end
+    walk(log, 'XREVRANGE', from, step.limit, take)
+    answer.start = newest(#found > 0 and '(' .. found[#found - 1] or from)
+  else
+    answer.start = not step.id and head.first or step.id == last and last or newest(step.id)
+    if answer.start ~= last then walk(log, 'XRANGE', '(' .. answer.start, step.limit, take) end
+  end
+  answer.found = #found > 0 and found or nil
+  answer.log = {
+    head.settings.json, head.isClosed or false, head.failure or 'null', head.first, last, head.kept, head.bytes,
+    head.createdAt,
+  }
+  return answer
+end
+
+local function list(step)
+  local names, from = {}, step.from
+  -- No name has the byte 255, because names are UTF-8.
+  local to = '(' .. step.prefix .. string.char(255)
+  repeat
+    local page = redis.call('ZRANGEBYLEX', NAMES, from, to, 'LIMIT', 0, step.limit)
+    for _, name in ipairs(page) do
+      if tonumber(redis.call('ZSCORE', EXPIRIES, name) or now + 1) > now then
+        table.insert(names, name)
+      else
+        redis.call('ZREM', NAMES, name)
+        redis.call('ZREM', EXPIRIES, name)
+      end
+      from = '(' .. name
+    end
+  until #page < step.limit or #names >= step.limit
+  return { names = #names > 0 and names or nil }
+end
+`;
+
+const RUN = `
+local answers = {}
+for index, step in ipairs(call.steps) do
+  if step.kind == 'list' then
+    answers[index] = list(step)
+  else
+    local log = logAt(step.log)
+    answers[index] = log and steps[step.kind](log, step) or false
+  end
+  if readBytes > ${ANSWER_BYTES_MAX} then break end
+end
+for _, log in ipairs(logs) do save(log) end
+return { cjson.encode(answers), table.concat(readParts) }
+`;
+
+export const SCRIPT: string = START + LOGS + WRITES + READS + RUN;

@@ -1,0 +1,183 @@
+/**
+ * Translates the calls of `LogStore` into the steps of the script, and its answers back. A text that the script only
+ * keeps or compares travels as JSON within JSON, because Lua's parser refuses half a surrogate pair.
+ */
+import { getUint48 } from "../../lib/bytes.ts";
+import { countOf, eraOf, offsetOf, ZERO_OFFSET } from "../../lib/offset.ts";
+import {
+  type Append,
+  type ListQuery,
+  type LogInfo,
+  type LogSettings,
+  mediaTypeOf,
+  type Query,
+  type Slice,
+  type StoredEntry,
+  type Write,
+  type Written,
+} from "../store.ts";
+import { TIME_BYTES } from "./script.ts";
+
+/** What the script has returned for all steps of a call, besides their answers. */
+export interface Reply {
+  readonly generation: number;
+  /** Returns the next `length` bytes of the entries that were read. */
+  take(length: number): Uint8Array;
+}
+
+export interface Step<Result = unknown> {
+  /** The name of the log. Undefined for a step about the whole bucket. */
+  readonly name: string | undefined;
+  /** Whether the step must not run twice. */
+  readonly isWrite: boolean;
+  /** What the script gets, besides the places of the log's keys and of the `entries`. */
+  readonly fields: object;
+  readonly entries: readonly Uint8Array[];
+  /** The size of `entries`, in bytes. */
+  readonly bytes: number;
+  /** Must be called for all steps of a call, in order. */
+  decode(answer: unknown, reply: Reply): Result;
+}
+
+/** A slice, and in how many milliseconds its log expires or fails without a write; -1 if never. */
+export interface DueSlice extends Slice {
+  readonly dueInMs: number;
+}
+
+type WriteAnswer = [outcome: Written["outcome"], id: string, isClosed: boolean, producerJson?: string];
+type LogAnswer = [
+  settingsJson: string,
+  isClosed: boolean,
+  failureJson: string,
+  firstId: string,
+  lastId: string,
+  entries: number,
+  bytes: number,
+  createdAt: number,
+];
+interface ReadAnswer {
+  readonly dueInMs: number;
+  readonly isStopRequested?: true;
+  readonly log?: LogAnswer;
+  readonly start?: string;
+  /** The id and the length of each entry, in the direction of the query. */
+  readonly found?: readonly (string | number)[];
+}
+
+export function writeStep(name: string, write: Write): Step<Written> {
+  const entries = "entries" in write ? write.entries : [];
+  const bytes = entries.reduce((sum, { length }) => sum + length, 0);
+  const fields = "entries" in write ? appendFields(write, bytes) : { kind: write.kind };
+  return { name, isWrite: true, fields, entries, bytes, decode: decodeWritten };
+}
+
+export function readStep(name: string, { direction, offset, limit, bytesMax }: Query): Step<DueSlice> {
+  const isBackward = direction === "backward";
+  const id = offset === undefined ? undefined : `${eraOf(offset)}-${countOf(offset)}`;
+  return {
+    name,
+    isWrite: false,
+    fields: { kind: "read", isBackward, id, limit: finite(limit), bytesMax: finite(bytesMax) },
+    entries: [],
+    bytes: 0,
+    decode(answer, reply) {
+      const { dueInMs, isStopRequested = false, log, start: startId = "", found = [] } = answer as ReadAnswer;
+      const entries: StoredEntry[] = [];
+      for (let at = 0; at < found.length; at += 2) {
+        const value = reply.take(found[at + 1] as number);
+        const bytes = value.subarray(TIME_BYTES);
+        entries.push({ offset: offsetOfId(found[at] as string), time: getUint48(value, 0), bytes });
+      }
+      if (isBackward) entries.reverse();
+      const start = offsetOfId(startId), info = log === undefined ? undefined : decodeInfo(log);
+      const continues = offset === ZERO_OFFSET ? start === "" || countOf(start) === 0 : offset === start;
+      const isCompacted = !isBackward && offset !== undefined && !continues;
+      return { info, isStopRequested, entries, start, isCompacted, generation: reply.generation, dueInMs };
+    },
+  };
+}
+
+/** Lists the names of one bucket. It finds fewer than `limit` only if there are no more. */
+export function listStep({ prefix, after, limit }: ListQuery): Step<readonly string[]> {
+  const from = compareNames(after, prefix) < 0 ? `[${prefix}` : `(${after}`;
+  return {
+    name: undefined,
+    isWrite: false,
+    fields: { kind: "list", from: from.toWellFormed(), prefix: prefix.toWellFormed(), limit },
+    entries: [],
+    bytes: 0,
+    decode: (answer) => (answer as { readonly names?: readonly string[] }).names ?? [],
+  };
+}
+
+/** Compares by code points, as Redis does. The operator `<` compares UTF-16, in which surrogates sort too early. */
+export function compareNames(a: string, b: string): number {
+  let at = 0;
+  while (at < a.length && a[at] === b[at]) at++;
+  return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1);
+}
+
+function appendFields(write: Omit<Append, "kind"> & Pick<Write, "kind">, bytes: number): object {
+  const { kind, entries, settings, replacesSettings, mediaType, producer, order, holdMs, close } = write;
+  return {
+    kind,
+    sizes: entries.map(({ length }) => length),
+    bytes,
+    settings: settings && settingsFields(settings),
+    replacesSettings,
+    mediaType: mediaType?.toWellFormed(),
+    producer: producer &&
+      { ...producer, id: JSON.stringify(producer.id), previous: producer.previous ?? producer.sequence - 1 },
+    order,
+    holdMs: finite(holdMs),
+    closes: close && true,
+    failure: close && JSON.stringify(close.failure),
+  };
+}
+
+function settingsFields({ contentType, ttlMs, expiresAt, idleMs, retain }: LogSettings): object {
+  const limits = {
+    ttlMs: finite(ttlMs),
+    expiresAt: finite(expiresAt),
+    idleMs: finite(idleMs),
+    retain: retain &&
+      { entries: finite(retain.entries), bytes: finite(retain.bytes), ageMs: finite(retain.ageMs) },
+  };
+  const json = JSON.stringify({ contentType, ...limits });
+  return { json, mediaType: mediaTypeOf(contentType).toWellFormed(), ...limits };
+}
+
+/** JSON has no `Infinity`. */
+function finite(limit: number | undefined): number | undefined {
+  return limit === Infinity ? Number.MAX_SAFE_INTEGER : limit;
+}
+
+function decodeWritten(answer: unknown): Written {
+  const [outcome, id, isClosed, producerJson] = answer as WriteAnswer;
+  const written = { outcome, offset: offsetOfId(id), isClosed };
+  if (producerJson === undefined) return written;
+  const [epoch, sequence, checksum, latestId] = JSON.parse(producerJson) as [number, number, number, string];
+  return { ...written, producer: { epoch, sequence, checksum, offset: offsetOfId(latestId) } };
+}
+
+function decodeInfo(
+  [settings, isClosed, failureJson, firstId, lastId, entries, bytes, createdAt]: LogAnswer,
+): LogInfo {
+  const failure = JSON.parse(failureJson) as string | null;
+  return {
+    ...JSON.parse(settings) as LogSettings,
+    state: failure !== null ? "failed" : isClosed ? "closed" : "open",
+    failure,
+    firstOffset: offsetOfId(firstId),
+    lastOffset: offsetOfId(lastId),
+    entries,
+    bytes,
+    createdAt,
+  };
+}
+
+/** The id of an entry in a Redis Stream is `era-count`. An empty id stands for no log. */
+function offsetOfId(id: string): string {
+  const dash = id.indexOf("-");
+  return id === "" ? "" : offsetOf(Number(id.slice(0, dash)), Number(id.slice(dash + 1)));
+}

@@ -1,0 +1,168 @@
+/** Keeps logs in Redis or Valkey: on one server, behind sentinels, or in a Redis Cluster. See README.md. */
+import { hex } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Unsubscribe } from "../../lib/events.ts";
+import type { Logger } from "../../lib/logger.ts";
+import type { Random } from "../../lib/random.ts";
+import { type BrokerTls, checkBrokerTls, checkBrokerTlsFiles } from "../../net/broker_tls.ts";
+import { loadRedis, redisRemedy } from "../../net/redis/redis.ts";
+import { RedisConnector } from "../../net/redis/redis_connector.ts";
+import { parseRedisUrl, REDIS_FORMS } from "../../net/redis/redis_url.ts";
+import type { ListQuery, LogStore, Query, Slice, Write, Written } from "../store.ts";
+import { Bucket, failure } from "./bucket.ts";
+import { bucketOf, bucketPrefix, BUCKETS, channelOf } from "./keys.ts";
+import { LogWatch } from "./log_watch.ts";
+import { Masters } from "./masters.ts";
+import { compareNames, listStep, readStep, type Step, writeStep } from "./steps.ts";
+import { Subscriptions } from "./subscriptions.ts";
+import { type Surroundings, Topology } from "./topology.ts";
+
+const OPTION = "logs.store";
+/** How many bytes of calls may wait for Redis. Each call counts with its entries and `STEP_BYTES`. */
+const REDIS_WAITING_BYTES_MAX = 64 * 1_024 * 1_024;
+const STEP_BYTES = 512;
+/** The minimum time between two logged failures, in milliseconds. */
+const QUIET_MS = 10_000;
+const STORE_ID_BYTES = 8;
+const ONLY_INFO: Query = { direction: "forward", limit: 0, bytesMax: 0, isFresh: true };
+
+export interface RedisLogStoreOptions {
+  /** The URL of one server, of servers of a Redis Cluster, or of sentinels. */
+  readonly url: string;
+  readonly redisTls?: BrokerTls | undefined;
+  readonly clusterName: string;
+  /** The maximum size of the entries of one log. Redis's own `maxmemory` bounds all logs together. */
+  readonly bytesMax: number;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+}
+
+export class RedisLogStore implements LogStore {
+  readonly #options: RedisLogStoreOptions;
+  readonly #life = new AbortController();
+  readonly #surroundings: Surroundings;
+  readonly #topology: Topology;
+  readonly #subscriptions: Subscriptions;
+  /** By the name of the log. */
+  readonly #watches = new Map<string, LogWatch>();
+  /** Empty until the store has started. */
+  #buckets: readonly Bucket[] = [];
+  #waitingBytes = 0;
+  #trouble = "it has not answered yet";
+  /** Failures before this time are not logged. */
+  #quietUntil = -Infinity;
+
+  /** Throws `invalid-option` for an invalid `url` or `redisTls`. */
+  constructor(options: RedisLogStoreOptions) {
+    const { url, redisTls, clock, random } = this.#options = options;
+    checkBrokerTls(redisTls, "redisTls");
+    const parsed = parseRedisUrl(url, OPTION, `"embedded", ${REDIS_FORMS}`);
+    const complain = (reason: string): void => this.#complain(parsed.shown, reason);
+    this.#surroundings = { clock, signal: this.#life.signal, complain };
+    this.#topology = new Topology(new RedisConnector(parsed, redisTls, clock), random, this.#surroundings);
+    this.#subscriptions = new Subscriptions(this.#topology, this.#surroundings);
+  }
+
+  async start(): Promise<void> {
+    const { redisTls, clusterName, bytesMax, random } = this.#options;
+    const [{ runScript }] = await Promise.all([
+      import("./call_tcp.ts"),
+      loadRedis(),
+      checkBrokerTlsFiles(redisTls),
+    ]);
+    if (this.#life.signal.aborted || this.#buckets.length > 0) return;
+    const shared = {
+      ...this.#surroundings,
+      topology: this.#topology,
+      masters: new Masters(this.#topology, this.#surroundings),
+      runScript,
+      storeId: hex(random.bytes(STORE_ID_BYTES)),
+      bytesMax: Math.min(bytesMax, Number.MAX_SAFE_INTEGER),
+      trouble: () => this.#trouble,
+    };
+    this.#buckets = Array.from(
+      { length: BUCKETS },
+      (_, index) => new Bucket(bucketPrefix(clusterName, index), shared),
+    );
+    this.#topology.connect();
+  }
+
+  async stop(): Promise<void> {
+    this.#life.abort();
+    for (const watch of this.#watches.values()) watch.end();
+  }
+
+  write(name: string, write: Write): Promise<Written> {
+    return this.#run(bucketOf(name), writeStep(name, write));
+  }
+
+  /** Every read is fresh, because it asks the master. */
+  read(name: string, query: Query): Promise<Slice> {
+    return this.#run(bucketOf(name), readStep(name, query));
+  }
+
+  async list({ prefix, after, limit }: ListQuery): Promise<string[]> {
+    // Names are spread evenly, so a few from each bucket are nearly always enough.
+    const share = Math.min(Math.ceil(2 * limit / BUCKETS) + 4, 1_000);
+    let names: string[] = [];
+    for (let from: string | undefined = after; from !== undefined && names.length < limit;) {
+      const step = listStep({ prefix, after: from, limit: share });
+      const pages = await Promise.all(
+        Array.from({ length: BUCKETS }, (_, bucket) => this.#run(bucket, step)),
+      );
+      // A bucket that has filled its page may have more names, so the list is complete only up to that page's end.
+      const end: string | undefined = pages.filter(({ length }) => length >= share)
+        .map((page) => page.at(-1) as string).sort(compareNames)[0];
+      const found = pages.flat().filter((name) => end === undefined || compareNames(name, end) <= 0);
+      names = names.concat(found.sort(compareNames));
+      from = end;
+    }
+    return names.slice(0, limit);
+  }
+
+  watch(name: string, changed: () => void): Unsubscribe {
+    const bucket = bucketOf(name), prefix = bucketPrefix(this.#options.clusterName, bucket);
+    const channel = channelOf(prefix, name), isNew = !this.#watches.has(name);
+    const dueInMs = async (): Promise<number> => (await this.#run(bucket, readStep(name, ONLY_INFO))).dueInMs;
+    const watch = this.#watches.get(name) ?? new LogWatch(this.#options.clock, dueInMs);
+    if (isNew) {
+      this.#watches.set(name, watch);
+      const received = (message: string): void => watch.announced(Number(message));
+      this.#subscriptions.add({ channel, prefix, received, subscribed: () => watch.look() });
+    }
+    const listener = (): void => changed();
+    watch.listeners.add(listener);
+    return () => {
+      if (!watch.listeners.delete(listener) || watch.listeners.size > 0) return;
+      watch.end();
+      this.#watches.delete(name);
+      this.#subscriptions.remove(channel);
+    };
+  }
+
+  async #run<Result>(index: number, step: Step<Result>): Promise<Result> {
+    const bucket = this.#buckets[index], bytes = step.bytes + STEP_BYTES;
+    if (bucket === undefined || this.#life.signal.aborted) {
+      throw failure(step, "not-running", "this node is not running");
+    }
+    if (this.#waitingBytes >= REDIS_WAITING_BYTES_MAX) {
+      throw failure(step, "backpressure", `${this.#waitingBytes} bytes already wait for it; try again later`);
+    }
+    this.#waitingBytes += bytes;
+    try {
+      return await bucket.run(step);
+    } finally {
+      this.#waitingBytes -= bytes;
+    }
+  }
+
+  #complain(url: string, reason: string): void {
+    const { clock, logger } = this.#options, remedy = redisRemedy(reason, OPTION);
+    this.#trouble = remedy === undefined ? reason : `${reason}; ${remedy}`;
+    // A slot that has moved is no failure.
+    if (clock.now() < this.#quietUntil || /^(MOVED|ASK) /.test(reason)) return;
+    this.#quietUntil = clock.now() + QUIET_MS;
+    logger.warn("cannot use the Redis that keeps the logs", { url, reason: this.#trouble });
+  }
+}

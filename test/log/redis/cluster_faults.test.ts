@@ -1,0 +1,63 @@
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  askRedis,
+  type Redis,
+  type RedisGroup,
+  startRedisCluster,
+  withoutBrokers,
+} from "../../support/redis.ts";
+import { append, read, storeSuite, textsOf } from "../store_suite.ts";
+import {
+  CLUSTER_NAME,
+  FAILOVER_MS_MAX,
+  keepAppending,
+  keyOf,
+  survivesFailover,
+  watchFor,
+} from "./failover.ts";
+import { openRedisStores } from "./stores.ts";
+
+describe.skipIf(withoutBrokers)("logs in a Redis Cluster", () => {
+  let group: RedisGroup;
+  beforeAll(async () => void (group = await startRedisCluster()), FAILOVER_MS_MAX);
+  afterAll(() => group[Symbol.asyncDispose](), FAILOVER_MS_MAX);
+
+  storeSuite("without faults", (bytesMax = Infinity) => openRedisStores(group.url, { bytesMax }));
+
+  describe("with faults", () => {
+    test("no append is lost or reordered while the slot of a log moves, and watchers follow it", async () => {
+      await using stores = await openRedisStores(group.url, { clusterName: CLUSTER_NAME });
+      const { a, b } = stores, name = "moving", from = await group.masterOf(keyOf(name));
+      const masters = group.servers.slice(0, 3), to = masters.find((each) => each !== from) as Redis;
+      const { offset } = await append(a, name, ["first"]);
+      const seesEnd = watchFor(b, name, "end"), appending = keepAppending(a, name);
+
+      const slot = String(await askRedis(from.url, "CLUSTER", "KEYSLOT", keyOf(name)));
+      const idOf = async ({ url }: Redis): Promise<string> => String(await askRedis(url, "CLUSTER", "MYID"));
+      await askRedis(to.url, "CLUSTER", "SETSLOT", slot, "IMPORTING", await idOf(from));
+      await askRedis(from.url, "CLUSTER", "SETSLOT", slot, "MIGRATING", await idOf(to));
+      for (const key of await askRedis(from.url, "CLUSTER", "GETKEYSINSLOT", slot, "100") as string[]) {
+        await askRedis(from.url, "MIGRATE", "127.0.0.1", new URL(to.url).port, key, "0", "5000");
+        await sleep(100);
+      }
+      for (const { url } of new Set([to, from, ...masters])) {
+        await askRedis(url, "CLUSTER", "SETSLOT", slot, "NODE", await idOf(to));
+      }
+
+      const codes = await appending.end();
+      await append(a, name, ["end"]);
+      await seesEnd();
+      expect(new Set(codes)).toEqual(new Set(["resolved"]));
+      const slice = await read(b, name, { offset });
+      expect([slice.isCompacted, textsOf(slice)]).toEqual([false, [
+        ...codes.map((_, index) => `${index}`),
+        "end",
+      ]]);
+    }, FAILOVER_MS_MAX);
+
+    test("appends wait for a promoted replica in order, and readers are told of the lost tail", async () => {
+      await survivesFailover(group);
+    }, 2 * FAILOVER_MS_MAX);
+  });
+});

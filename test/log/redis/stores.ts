@@ -1,0 +1,24 @@
+import { systemClock } from "../../../src/lib/clock.ts";
+import { silentLogger } from "../../../src/lib/logger.ts";
+import { systemRandom } from "../../../src/lib/random.ts";
+import { RedisLogStore, type RedisLogStoreOptions } from "../../../src/log/redis/store.ts";
+import type { StorePair } from "../store_suite.ts";
+
+/** Starts two stores of a new cluster on the Redis at `url`. */
+export async function openRedisStores(
+  url: string,
+  options: Partial<RedisLogStoreOptions> = {},
+): Promise<StorePair & AsyncDisposable> {
+  const surroundings = { clock: systemClock, random: systemRandom, logger: silentLogger };
+  const all = {
+    url,
+    clusterName: `{${crypto.randomUUID()}`,
+    bytesMax: Infinity,
+    ...surroundings,
+    ...options,
+  };
+  const a = new RedisLogStore(all), b = new RedisLogStore(all);
+  await Promise.all([a.start(), b.start()]);
+  const close = async (): Promise<void> => void await Promise.all([a.stop(), b.stop()]);
+  return { a, b, close, [Symbol.asyncDispose]: close };
+}
