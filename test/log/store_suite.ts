@@ -225,7 +225,7 @@ export function storeSuite(title: string, open: OpenStores): void {
       });
 
       test.each([[null, "closed"], ["it broke", "failed"], ["", "failed"]] as const)(
-        "closing with the failure %j keeps the last entries and refuses later ones",
+        "closing with the failure [%s] keeps the last entries and refuses later ones",
         async (failure, state) => {
           const name = newName();
           const { offset, isClosed } = await append(a, name, ["last"], { close: { failure } });
