@@ -44,6 +44,12 @@
  *                                                        before the reply arrives, the client repeats the
  *                                                        request on its next connection to the same node
  *   reply     33 | number u32 | format u8 | payload      both ways
+ *   move      34 | JSON { url, ticket }                  node → client: open a second connection to `url`, and
+ *                                                        offer `MOVE_SUBPROTOCOL` there, too
+ *   ticket    35 | ticket                                client → new node: take my old connection over
+ *   moved     36                                         old node → client: go on with the new connection. Only
+ *                                                        streams that have begun still arrive on this one
+ *   stay      37 | ticket                                client → old node: the new connection has failed
  *
  * The format is 0 for bytes, 1 for text, and 2 for an error: its code, a space, and its message. The topics are in
  * `TOPIC`.
@@ -76,6 +82,11 @@ import { mayBeLonger, utf8Length } from "./lib/codec/utf8_length.ts";
 
 /** The name of the subprotocol. */
 export const SUBPROTOCOL = "flotilla.v1";
+/** A moving client offers this name after `SUBPROTOCOL`. The node then waits for a ticket before it registers it. */
+export const MOVE_SUBPROTOCOL = "flotilla.move";
+/** The capability for the frames `move`, `ticket`, `moved` and `stay`, and for the topic `fence`. */
+export const MOVE = "move";
+const TICKET_BYTES_MAX = 512;
 
 /** The first byte of a binary message. */
 export const KIND = {
@@ -102,13 +113,17 @@ export const KIND = {
   capabilities: 21,
   request: 32,
   reply: 33,
+  move: 34,
+  ticket: 35,
+  moved: 36,
+  stay: 37,
 } as const;
 
 /**
  * The additions to this protocol that this release knows. An unknown kind of message ends the connection, so each new
  * kind needs a name here, and may be sent only if the other side has named it. Never rename or remove one.
  */
-export const CAPABILITIES: readonly string[] = [];
+export const CAPABILITIES: readonly string[] = [MOVE];
 const CAPABILITIES_BYTES_MAX = 1_024;
 
 /** The topics of requests. A request with another topic is answered with the error `unsupported`. */
@@ -125,6 +140,8 @@ export const TOPIC = {
   publish: 4,
   /** Asks for the members of a channel, as JSON. The payload is the channel name. */
   members: 5,
+  /** Has no effect. The node replies when it has passed all earlier messages to the application. */
+  fence: 6,
 } as const;
 
 /** The number of bytes before the payload of a `data` message. */
@@ -279,6 +296,8 @@ export type ToClient =
   | { readonly kind: "end"; readonly stream: number; readonly bytes: number; readonly checksum: number }
   | { readonly kind: "abort"; readonly stream: number; readonly code: string; readonly message: string }
   | { readonly kind: "goodbye"; readonly redirect: string | null }
+  | { readonly kind: "move"; readonly url: string; readonly ticket: string }
+  | { readonly kind: "moved" }
   | { readonly kind: "pong" }
   | { readonly kind: "renew" }
   | { readonly kind: "missed" }
@@ -431,6 +450,14 @@ export function encodeGoodbye(redirect: string | null): Bytes {
   return withText(headed(KIND.goodbye), JSON.stringify({ redirect }));
 }
 
+export function encodeMove(url: string, ticket: string): Bytes {
+  return withText(headed(KIND.move), JSON.stringify({ url, ticket }));
+}
+
+export function encodeMoved(): Bytes {
+  return headed(KIND.moved);
+}
+
 export function encodePong(): Bytes {
   return headed(KIND.pong);
 }
@@ -571,6 +598,11 @@ export function decodeToClient(frame: Bytes): ToClient {
     const { redirect } = jsonIn(frame, 1);
     return { kind: "goodbye", redirect: typeof redirect === "string" ? redirect : null };
   }
+  if (kind === KIND.move) {
+    const { url, ticket } = jsonIn(frame, 1);
+    return { kind: "move", url: text("url", url), ticket: text("ticket", ticket) };
+  }
+  if (kind === KIND.moved) return { kind: "moved" };
   if (kind === KIND.pong) return { kind: "pong" };
   if (kind === KIND.publication) return decodePublication(frame);
   if (kind === KIND.removed) return { kind: "removed", channel: textIn(frame, 1) };
@@ -649,6 +681,25 @@ export function decodeCapabilities(frame: Bytes): readonly string[] {
   if (frame.byteLength > CAPABILITIES_BYTES_MAX) throw malformed("its list of capabilities is too long");
   const names = textIn(frame, 1).split(" ");
   return CAPABILITIES.filter((name) => names.includes(name));
+}
+
+export function encodeTicket(ticket: string): Bytes {
+  return withText(headed(KIND.ticket), ticket);
+}
+
+export function encodeStay(ticket: string): Bytes {
+  return withText(headed(KIND.stay), ticket);
+}
+
+/** Returns the ticket in a `ticket` or `stay` frame. @throws FlotillaError `malformed` */
+export function decodeTicket(frame: Bytes): string {
+  if (frame.byteLength > TICKET_BYTES_MAX) throw malformed("its ticket is too long");
+  return textIn(frame, 1);
+}
+
+/** Whether the header `Sec-WebSocket-Protocol` of a handshake says that the client is moving from another node. */
+export function offersMove(subprotocols: string | null | undefined): boolean {
+  return subprotocols?.split(",", 2)[1]?.trim() === MOVE_SUBPROTOCOL;
 }
 
 export function encodeRenewal(query: Readonly<Record<string, string>>): Bytes {

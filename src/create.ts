@@ -189,6 +189,7 @@ export function servable(
     beforeStop: (flush) => door.beforeStop(flush),
     isolateRequests: (name) => door.isolateRequests(name),
     channels: door.channels,
+    arrivals: door.arrivals,
     logs: door.logs,
     countRejection: (kind) => door.countRejection(kind),
     listening(port, usesTls = false, forNodes = { port, usesTls }) {

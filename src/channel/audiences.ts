@@ -197,6 +197,10 @@ export class Audiences {
     return this.#subscriptions.countOf(audience);
   }
 
+  subscriptionOf(audience: string, outbox: Outbox): Subscription | undefined {
+    return this.#subscriptions.get(audience, outbox);
+  }
+
   audiencesOf(outbox: Outbox): ReadonlySet<string> {
     return this.#subscriptions.audiencesOf(outbox);
   }
@@ -247,9 +251,9 @@ export class Audiences {
   /**
    * Adds a local connection to an audience (the connections of a channel or of a user). If the connection is
    * already a member, updates its userId and, if `newInfo` is given, its `info`. Throws `backpressure` if the
-   * connection is in too many channels.
+   * connection is in too many channels. `since` is when a connection that has moved here joined on its first node.
    */
-  join(audience: string, connection: LocalConnection, newInfo: string | undefined): void {
+  join(audience: string, connection: LocalConnection, newInfo: string | undefined, since?: number): void {
     const { connectionId, details, outbox } = connection;
     const earlier = this.#subscriptions.get(audience, outbox);
     const info = newInfo ?? earlier?.info ?? "null";
@@ -260,7 +264,7 @@ export class Audiences {
       const rule = `it is in ${connectionChannelsMax} channels, which is the limit (connectionChannelsMax)`;
       throw new FlotillaError("backpressure", `cannot subscribe connection ${shown(connectionId)}: ${rule}`);
     }
-    const joinedAt = earlier?.joinedAt ?? this.#clock.wallTime();
+    const joinedAt = earlier?.joinedAt ?? since ?? this.#clock.wallTime();
     const number = earlier?.number ?? ++this.#lastNumber;
     const memberLength = earlier?.memberLength ?? 0;
     const subscription = {

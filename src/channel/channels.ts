@@ -31,7 +31,9 @@ import { MessageListeners } from "./message_listeners.ts";
 import { MissedFrames } from "./missed_frames.ts";
 import { noConnection, OwnerRequests, type OwnerRequestsContext } from "./owner_requests.ts";
 import { PresenceListeners } from "./presence_listeners.ts";
+import { PublicationBarrier } from "./publication_barrier.ts";
 import { RecentCloses } from "./recent_closes.ts";
+import { Transfers } from "./transfers.ts";
 import { UserCloser } from "./user_closer.ts";
 
 /** What the scheduler counts for ending a subscription, and for reading a member for a channel's first watcher. */
@@ -85,6 +87,8 @@ export class Channels {
   readonly rightsBudget: ByteBudget;
   readonly recentCloses: RecentCloses = new RecentCloses();
   readonly handles: Handles;
+  readonly transfers: Transfers;
+  readonly barrier: PublicationBarrier;
   readonly #context: ChannelsContext;
   readonly #audiences: Audiences;
   readonly #publisher: Publisher;
@@ -120,25 +124,32 @@ export class Channels {
     this.#audiences = new Audiences(context, () => this.#missedFrames.sendToAll(), account("departed"));
     const messageListeners = new MessageListeners(this.#audiences, logger);
     this.#feeds = new Feeds(this.#scheduler, memory, bytesOf("presence"));
+    this.transfers = new Transfers(this.#audiences, this.#feeds);
     this.#publisher = new Publisher({
       links,
       recipients: (audience) =>
-        audience === EVERYONE ? directory.localConnections() : this.#audiences.of(audience),
+        audience === EVERYONE
+          ? this.transfers.everyone(directory.localConnections())
+          : this.#audiences.of(audience),
       listenerCall: (audience, data, head) => messageListeners.callFor(audience, data, head),
       memory,
       clock,
       options,
       joined,
     });
+    const thawed = (args: unknown, change: () => unknown): unknown =>
+      this.transfers.whenThawed((args as { connectionId: string }).connectionId, change);
     this.#ownerRequests = new OwnerRequests(context, {
-      add: (args) => this.#addHere(args as { connectionId: string; name: string; info: string }),
-      remove: (args) => this.#removeHere(args as { connectionId: string; name: string }),
+      add: (args) =>
+        thawed(args, () => this.#addHere(args as { connectionId: string; name: string; info: string })),
+      remove: (args) => thawed(args, () => this.#removeHere(args as { connectionId: string; name: string })),
     });
     this.#userCloser = new UserCloser(context, this.#audiences, this.recentCloses);
     this.#listRequests = new ChannelRequests({ ...context, port: CHANNEL_LISTS_PORT }, {
       members: (args) => queries.answer(args as PageQuery),
       counts: (args) => (args as string[]).map((audience) => this.#audiences.countOf(audience)),
     });
+    this.barrier = new PublicationBarrier(context, this.#publisher, this.#listRequests);
     const queries = new MemberQueries(context, this.#audiences, this.#listRequests);
     this.#memberLists = new MemberLists(context, this.#audiences, queries, this.#feeds, account("lists"));
     this.#channelList = new ChannelList(context, this.#audiences, this.#listRequests);
@@ -180,6 +191,7 @@ export class Channels {
     this.#ownerRequests.stop();
     this.#userCloser.stop();
     this.#listRequests.stop();
+    this.barrier.stop();
   }
 
   /** Cancels all timers. Must be called after all sessions with other nodes have ended. */

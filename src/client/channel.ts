@@ -94,6 +94,8 @@ export class Channel implements ClientChannel {
   #lastNumber = 0;
   /** The highest sequence number of a subscribe request that has failed. */
   #lastFailed = 0;
+  /** How often the client may have missed events while it was connected. */
+  #misses = 0;
   /** The timer that retries the subscription after a server failure. */
   #pause: Timer | undefined;
   /**
@@ -193,6 +195,12 @@ export class Channel implements ClientChannel {
     void this.#enter();
   }
 
+  /** Must be called instead of `connected()` if the new connection has taken the subscriptions of the old one over. */
+  moved(): void {
+    // A request that was made during the move still waits in the queue.
+    if (this.#inFlight === 0 || !this.#isSubscribing) void this.#enter(true, !this.#isSubscribing);
+  }
+
   /** Must be called when a connection has ended. */
   disconnected(): void {
     this.gap();
@@ -201,9 +209,9 @@ export class Channel implements ClientChannel {
 
   /**
    * Sends a subscribe request if the application still wants the subscription. `isNew` is false if the
-   * request only updates an existing subscription.
+   * request only updates an existing subscription. `recovered` is true if the client has missed nothing.
    */
-  async #enter(isNew = true): Promise<void> {
+  async #enter(isNew = true, recovered = false): Promise<void> {
     const wanted = this.#wanted;
     if (wanted === undefined) return;
     if (isNew) this.#pause?.cancel();
@@ -211,6 +219,7 @@ export class Channel implements ClientChannel {
     this.#wantsPresence = this.#presenceListeners.size > 0;
     const request = encodeSubscribe(this.name, this.#wantsPresence);
     const number = ++this.#lastNumber;
+    const misses = this.#misses;
     this.#inFlight++;
     try {
       await this.#ask(TOPIC.subscribe, request, NO_TIMEOUT, {
@@ -226,7 +235,7 @@ export class Channel implements ClientChannel {
       wanted.backoff = new Backoff(this.#settings.random, PAUSE_MS, PAUSE_MS_MAX);
       if (!isNew) return;
       this.#isSubscribing = false;
-      this.#subscribed();
+      this.#subscribed(recovered && misses === this.#misses);
     } catch (thrown) {
       const error = thrown as FlotillaError;
       this.#lastFailed = Math.max(this.#lastFailed, number);
@@ -254,11 +263,12 @@ export class Channel implements ClientChannel {
   }
 
   #mayHaveMissed(): void {
+    this.#misses++;
     if (this.#wanted !== undefined && !this.#isSubscribing) this.#subscribed();
   }
 
-  #subscribed(): void {
-    this.#reloads.subscribed(() => this.#events.emit("subscribed", { recovered: false }));
+  #subscribed(recovered = false): void {
+    this.#reloads.subscribed(() => this.#events.emit("subscribed", { recovered }));
   }
 
   #enterLater(backoff: Backoff): void {

@@ -18,11 +18,12 @@ import type {
 } from "./contract.ts";
 import { closeOf, type Dialler } from "./dialler.ts";
 import { requireStreams } from "./globals.ts";
+import { Move, presenceKeyOf, type SeenPresence } from "./move.ts";
 import { isReachable, onNetworkChange } from "./network.ts";
 import { type Handling, Requests } from "./requests.ts";
 import { SeenPublications } from "./seen_publications.ts";
 import { type Send, SendQueue } from "./send_queue.ts";
-import type { ChannelFrame, ServerConnection } from "./server_connection.ts";
+import type { ChannelFrame, MoveOffer, ServerConnection } from "./server_connection.ts";
 
 /**
  * When the client has connected for the first time, it holds back events for this many milliseconds, so that
@@ -67,6 +68,14 @@ export class Client implements FlotillaClient {
   #attempt: AbortController | undefined;
   /** Whether the application has called `reconnect()` and the old connection has not closed yet. */
   #isReplacing = false;
+  /** The latest attempt to move away from the current connection. */
+  #move: Move | undefined;
+  /** Whether the client has moved, and `onConnect` has yet to finish. */
+  #isArriving = false;
+  /** The connections from which the client has moved away, until their last streams have arrived. */
+  readonly #former = new Set<ServerConnection>();
+  /** The events that both connections of the latest move may deliver. */
+  #seenPresence: SeenPresence | undefined;
   #ended = false;
   #resolve: (close: ClientClose) => void = () => {};
 
@@ -111,7 +120,10 @@ export class Client implements FlotillaClient {
   }
 
   get openStreams(): number {
-    return this.#connection?.openStreams ?? 0;
+    return [...this.#former].reduce(
+      (sum, each) => sum + each.openStreams,
+      this.#connection?.openStreams ?? 0,
+    );
   }
 
   send(data: string | Uint8Array): boolean;
@@ -186,7 +198,7 @@ export class Client implements FlotillaClient {
   /** Sends `data` now, or queues it if there is no connection. Returns false if neither is possible. */
   #post(data: string | Uint8Array, send: Send): boolean {
     if (this.#ended) return false;
-    if (this.#connection !== undefined && send(this.#connection)) return true;
+    if (this.#connection !== undefined && !this.#isPaused && send(this.#connection)) return true;
     return this.#settings.reconnect && this.#unsent.add(data, send);
   }
 
@@ -210,7 +222,10 @@ export class Client implements FlotillaClient {
     if (!handling.isOnce || this.#ended) {
       return this.#ask(topic, data, options, { ...handling, isOnce: false });
     }
-    const send = (each: Send): boolean => this.#connection !== undefined && each(this.#connection);
+    const send = (each: Send): boolean =>
+      this.#isPaused
+        ? this.#unsent.add(data, each, false)
+        : this.#connection !== undefined && each(this.#connection);
     return this.#requests.ask(topic, data, options, send, handling);
   }
 
@@ -226,9 +241,8 @@ export class Client implements FlotillaClient {
 
   // --- Connections ---
 
-  /** Makes one attempt to connect, and then calls `onConnect` before anything else is sent. */
-  async #connect(signal: AbortSignal | undefined): Promise<ServerConnection> {
-    const connection = await this.#dialler.dial(signal);
+  /** Lets `connection` carry requests. */
+  #prepare(connection: ServerConnection): void {
     connection.replied = (number, data) => this.#requests.replied(number, data);
     connection.isAwaited = () => this.#requests.isWaitingFor(connection);
     // No channel has an empty name, so this request has no effect.
@@ -240,6 +254,12 @@ export class Client implements FlotillaClient {
         (send) => send(connection),
         { isOnce: true },
       ).catch(() => {});
+  }
+
+  /** Makes one attempt to connect, and then calls `onConnect` before anything else is sent. */
+  async #connect(signal: AbortSignal | undefined): Promise<ServerConnection> {
+    const connection = await this.#dialler.dial(signal);
+    this.#prepare(connection);
     // `#frozen()` is not called until the first `onConnect` has finished.
     const unsubscribe = onNetworkChange(() => {}, () => connection.drop(FROZEN));
     try {
@@ -309,30 +329,38 @@ export class Client implements FlotillaClient {
   /**
    * Makes `connection` the current connection, resubscribes, and sends pending requests and queued messages.
    */
-  #use(connection: ServerConnection): void {
+  #use(connection: ServerConnection, hasMoved = false): void {
     this.#connection = connection;
     connection.inUse = true;
     this.#connectionId = connection.connectionId;
     this.#nodeId = connection.nodeId;
     this.#openedAt = this.#settings.clock.now();
-    for (const channel of this.#channels.values()) channel.connected();
+    for (const channel of this.#channels.values()) {
+      if (hasMoved) channel.moved();
+      else channel.connected();
+    }
     this.#requests.repeat(connection);
     this.#unsent.flush(connection);
   }
 
   #start(connection: ServerConnection): void {
+    const isCurrent = (): boolean => !this.#former.has(connection);
     connection.start({
       message: (data) => void this.#events.emit("message", data),
       stream: (stream) => this.#events.emit("stream", stream),
       request: (topic, data) => this.#answer(topic, data),
-      channel: (frame) => this.#received(frame),
+      channel: (frame) => isCurrent() && this.#received(frame),
       missed: () => {
         for (const channel of this.#channels.values()) channel.missed();
       },
       leaving: () => {
+        if (!isCurrent()) return;
+        this.#move?.abort();
         for (const channel of this.#channels.values()) channel.gap();
       },
-      ended: (close) => this.#lost(connection, close),
+      move: (offer) => this.#beginMove(connection, offer),
+      moved: () => void this.#moved(connection),
+      ended: (close) => this.#former.delete(connection) || this.#lost(connection, close),
     });
   }
 
@@ -340,12 +368,16 @@ export class Client implements FlotillaClient {
     if (frame.kind === "publication") {
       if (!this.#seen.add(frame)) return;
       if (frame.channel === "") return void this.#events.emit("message", frame.data);
-    }
+    } else if (frame.kind === "presence" && this.#isRepeated(frame)) return;
     this.#channels.get(frame.channel)?.received(frame);
   }
 
   #lost(connection: ServerConnection, close: ClientClose): void {
-    this.#connection = undefined;
+    this.#connection = this.#seenPresence = undefined;
+    // A load balancer may have led the move to a node of an older release, which has replaced the connection.
+    if (this.#move?.isRunning === true && close.code === CLOSE.replaced) this.#dialler.abandoned();
+    this.#move?.abort();
+    this.#move = undefined;
     this.#requests.end(connection);
     for (const channel of this.#channels.values()) channel.disconnected();
     const isReplacing = this.#isReplacing;
@@ -464,6 +496,51 @@ export class Client implements FlotillaClient {
     else this.#connection.drop(FROZEN);
   }
 
+  // --- Moving to another node ---
+
+  get #isPaused(): boolean {
+    return this.#isArriving || this.#move?.isPaused === true;
+  }
+
+  #beginMove(old: ServerConnection, offer: MoveOffer): void {
+    const resume = (): void => this.#unsent.flush(old);
+    this.#move?.abort();
+    resume();
+    this.#move = new Move(old, offer, this.#dialler, this.#requests, resume);
+  }
+
+  /** Replaces `old` with the new connection, whose events have waited until now. */
+  async #moved(old: ServerConnection): Promise<void> {
+    const next = this.#move?.finish();
+    if (next === undefined) return old.drop("the connection to the new node was lost");
+    this.#seenPresence = this.#move?.seenPresence;
+    this.#move = undefined;
+    this.#former.add(old);
+    this.#connection = next;
+    next.connectionId = old.connectionId;
+    this.#prepare(next);
+    if (this.#settings.onConnect !== undefined) {
+      this.#isArriving = true;
+      const isIntroduced = await this.#introduce(next, undefined).then(() => true, () => false);
+      this.#isArriving = false;
+      if (!isIntroduced && next.end === undefined) next.drop("onConnect failed");
+      if (!isIntroduced || this.#ended) return this.#start(next);
+    }
+    this.#use(next, true);
+    this.#events.emit("reconnect", { connectionId: next.connectionId, nodeId: next.nodeId, moved: true });
+    this.#start(next);
+  }
+
+  /** Whether the old connection of the latest move has delivered the same event. */
+  #isRepeated(frame: Extract<ChannelFrame, { kind: "presence" }>): boolean {
+    const move = this.#move?.isRunning === true ? this.#move : undefined;
+    if (move === undefined && !this.#seenPresence?.size) return false;
+    const key = presenceKeyOf(frame), earlier = this.#seenPresence?.get(key);
+    this.#seenPresence?.delete(key);
+    move?.seenPresence.set(key, frame.event);
+    return earlier === frame.event;
+  }
+
   // --- The end ---
 
   #stop(): void {
@@ -471,6 +548,8 @@ export class Client implements FlotillaClient {
     this.#unsubscribe();
     this.#stopTrying();
     this.#unsent.clear();
+    this.#move?.abort();
+    for (const former of this.#former) former.close(CLOSE.normal, "");
     this.#requests.end();
     for (const channel of this.#channels.values()) channel.ended();
   }

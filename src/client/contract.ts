@@ -86,7 +86,7 @@ export interface ConnectOptions {
   /** The cap on the reconnect delay, in milliseconds. Default 30,000. */
   readonly reconnectDelayMsMax?: number | undefined;
   /**
-   * The maximum number of bytes to queue while the client is disconnected. With 0, `send()` returns false
+   * The maximum number of bytes to queue while the client is disconnected or changes its node. With 0, `send()` returns false
    * during that time. Default 1 MiB.
    */
   readonly queueBytesMax?: number | undefined;
@@ -147,9 +147,10 @@ export interface ClientEvents {
   readonly reconnecting: { readonly attempt: number; readonly delayMs: number; readonly reason: string };
   /**
    * The client is connected again. The connectionId is new, unless `authenticate` or the URL (`?id=`)
-   * supplies the same id again.
+   * supplies the same id again. `moved` is true if a leaving node has handed the client over. The client then has the
+   * same connectionId and has missed nothing, and there was no `disconnect`.
    */
-  readonly reconnect: { readonly connectionId: string; readonly nodeId: string };
+  readonly reconnect: { readonly connectionId: string; readonly nodeId: string; readonly moved?: boolean };
   /** The client has ended and will not reconnect. Always the last event. */
   readonly close: ClientClose;
 }
@@ -315,7 +316,7 @@ export interface ClientChannel {
    * Also called if a connected client may have missed events. This happens when two nodes lose contact, or
    * when a node drops `join` or `leave` events because the client or the node cannot keep up.
    *
-   * `recovered` is always false in this version: missed messages are not replayed.
+   * `recovered` is true if the client has missed nothing, because a leaving node has handed it over.
    */
   on(event: "subscribed", listener: (event: { readonly recovered: boolean }) => void): Unsubscribe;
   /**

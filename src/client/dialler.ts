@@ -1,3 +1,4 @@
+import { MOVE_SUBPROTOCOL, SUBPROTOCOL } from "../client_protocol.ts";
 import { ABNORMAL } from "../net/close_codes.ts";
 import { FlotillaError, hasCode, reasonOf } from "../lib/errors.ts";
 import { withParameters } from "../lib/query.ts";
@@ -23,6 +24,8 @@ export class Dialler {
   readonly #homes: readonly URL[];
   /** The index in `#homes` of the URL to try next. */
   #home = 0;
+  /** How often `dialToMove()` has tried one of `#homes`. */
+  #moves = 0;
   readonly #settings: ClientSettings;
   #redirect: URL | undefined;
   /**
@@ -86,6 +89,11 @@ export class Dialler {
     return true;
   }
 
+  /** Must be called when the client gives up a connection that a node may still register. */
+  abandoned(): void {
+    this.#recentlyAbandoned().push(this.#settings.clock.now());
+  }
+
   #recentlyAbandoned(): number[] {
     const since = this.#settings.clock.now() - LATE_HANDSHAKE_MS;
     return this.#abandonedAt = this.#abandonedAt.filter((at) => at > since);
@@ -103,9 +111,7 @@ export class Dialler {
       try {
         return await openConnection(url, this.#withCredentials(url, home), this.#settings, signal);
       } catch (thrown) {
-        if (signal?.aborted || hasCode(thrown, "timeout")) {
-          this.#recentlyAbandoned().push(this.#settings.clock.now());
-        }
+        if (signal?.aborted || hasCode(thrown, "timeout")) this.abandoned();
         const close = closeOf(thrown);
         if (close !== undefined && NO_CLOSE_FRAME.includes(close.code)) {
           this.#brokenAt = this.#settings.clock.now();
@@ -117,6 +123,25 @@ export class Dialler {
         if (!isTemporary(error) || ++failures >= this.#homes.length) throw error;
       }
     }
+  }
+
+  /**
+   * Opens the second connection of a move. If `target` fails or may not be used, tries the next configured URL: the
+   * browser may have sent no cookie to the other host, for example. Rejects with the same errors as `connect()`.
+   */
+  async dialToMove(target: URL | undefined, signal: AbortSignal): Promise<ServerConnection> {
+    const home = this.#homes[this.#home] as URL;
+    const open = (url: URL): Promise<ServerConnection> =>
+      openConnection(url, this.#withCredentials(url, home), this.#settings, signal, [
+        SUBPROTOCOL,
+        MOVE_SUBPROTOCOL,
+      ]);
+    try {
+      if (target !== undefined) return await open(target);
+    } catch (thrown) {
+      if (signal.aborted || target?.origin === home.origin) throw thrown;
+    }
+    return await open(this.#homes[this.#moves++ % this.#homes.length] as URL);
   }
 
   /** Returns the first configured URL that has the same origin as the given one. */

@@ -14,15 +14,17 @@ import { ServerConnection } from "./server_connection.ts";
  * query, which may contain credentials.
  *
  * @param complete the URL to open: `url` plus the application's query parameters
+ * @param subprotocols what the client offers in its handshake
  */
 export function openConnection(
   url: URL,
   complete: Promise<URL>,
   settings: ClientSettings,
   signal?: AbortSignal,
+  subprotocols: string[] = [SUBPROTOCOL],
 ): Promise<ServerConnection> {
   return new Promise((resolve, reject) =>
-    new Attempt(url, settings, signal, resolve, reject).begin(complete)
+    new Attempt(url, settings, signal, resolve, reject).begin(complete, subprotocols)
   );
 }
 
@@ -55,10 +57,10 @@ class Attempt {
     this.#reject = reject;
   }
 
-  begin(complete: Promise<URL>): void {
+  begin(complete: Promise<URL>, subprotocols: string[]): void {
     // Must come before the early return below. Otherwise a rejection of `complete` would go unhandled.
     complete.then(
-      (url) => this.#dial(url),
+      (url) => this.#dial(url, subprotocols),
       (thrown) => this.#fail("node-lost", `the query option failed: ${reasonOf(thrown)}`),
     );
     if (this.#signal?.aborted) return this.#onAbort();
@@ -69,12 +71,12 @@ class Attempt {
     });
   }
 
-  #dial(url: URL): void {
+  #dial(url: URL, subprotocols: string[]): void {
     if (this.#settled) return;
     this.#url = url;
     const { WebSocket } = this.#settings;
     try {
-      this.#webSocket = new WebSocket(url.href, [SUBPROTOCOL]);
+      this.#webSocket = new WebSocket(url.href, subprotocols);
     } catch (cause) {
       return this.#fail("invalid-option", reasonOf(cause));
     }

@@ -41,6 +41,8 @@ export class Requests {
   readonly #unsent: SendQueue;
   readonly #pending = new Map<number, Pending>();
   #lastNumber = 0;
+  /** Set while `answered()` waits. */
+  #onSettled: (() => void) | undefined;
 
   constructor(settings: ClientSettings, unsent: SendQueue) {
     this.#settings = settings;
@@ -73,6 +75,7 @@ export class Requests {
         if (reply instanceof FlotillaError) reject(reply);
         else resolve(reply);
         pending.connection?.leaveIfDone();
+        this.#onSettled?.();
       };
       const abort = (): void => settle(failure("aborted", "the signal was aborted"));
       const timer = clock.timer(timeoutMs, () => {
@@ -125,6 +128,18 @@ export class Requests {
     return false;
   }
 
+  /** Resolves when no request on `connection` awaits a reply. A later call replaces this one, which then never resolves. */
+  answered(connection: ServerConnection): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onSettled = () => {
+        if (this.isWaitingFor(connection)) return;
+        this.#onSettled = undefined;
+        resolve();
+      };
+      this.#onSettled();
+    });
+  }
+
   /**
    * Must be called for each new connection. Resends unanswered requests if the client is back on the same
    * node. Otherwise rejects them, because a different node cannot tell whether they were already handled.
@@ -138,12 +153,12 @@ export class Requests {
   }
 
   /**
-   * Rejects the requests that were sent on `connection` and must not be retried (`isOnce`). If `connection`
+   * Rejects the requests that were meant for `connection` and must not be retried (`isOnce`). If `connection`
    * is omitted, rejects all pending requests.
    */
   end(connection?: ServerConnection): void {
     for (const { isOnce, connection: own, settle } of [...this.#pending.values()]) {
-      if (connection === undefined || (isOnce && own === connection)) {
+      if (connection === undefined || (isOnce && (own ?? connection) === connection)) {
         settle(failure("node-lost", "the connection has ended"));
       }
     }

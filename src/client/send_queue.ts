@@ -24,12 +24,12 @@ export class SendQueue {
 
   /**
    * Queues a message. `flush()` later calls `send` to send it. Returns false if the queue has no room for
-   * `data`.
+   * `data`. With `isBounded: false`, the caller must limit how much it adds.
    */
-  add(data: string | Uint8Array, send: Send): boolean {
+  add(data: string | Uint8Array, send: Send, isBounded = true): boolean {
     const { byteLength } = typeof data === "string" ? utf8(data) : data;
     const bytes = byteLength + MESSAGE_OVERHEAD_BYTES;
-    if (this.#bytes + bytes > this.#bytesMax) return false;
+    if (isBounded && this.#bytes + bytes > this.#bytesMax) return false;
     this.#bytes += bytes;
     this.#waiting.set(send, bytes);
     return true;

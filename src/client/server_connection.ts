@@ -10,6 +10,7 @@ import {
   KIND,
   LONG_UPLOAD_BYTES,
   malformed,
+  MOVE,
   RENEWAL_BYTES_MAX,
   type ReplyData,
   type ToClient,
@@ -32,6 +33,9 @@ export type Hello = Extract<ToClient, { kind: "hello" }>;
 /** A frame from the node about one channel. */
 export type ChannelFrame = Extract<ToClient, { kind: "publication" | "removed" | "presence" | "skipped" }>;
 
+/** The frame with which a node asks the client to move. */
+export type MoveOffer = Extract<ToClient, { kind: "move" }>;
+
 /** Handlers for a connection's events. They must not throw. */
 export interface ConnectionEvents {
   message(data: string | Bytes): void;
@@ -44,6 +48,9 @@ export interface ConnectionEvents {
   missed(): void;
   /** The node has said goodbye. It sends nothing but replies from now on. */
   leaving(): void;
+  move(offer: MoveOffer): void;
+  /** Another node has taken the connection over. */
+  moved(): void;
   /** Called once, when the connection has ended. No other event follows. */
   ended(close: ClientClose): void;
 }
@@ -53,7 +60,10 @@ export interface ConnectionEvents {
  * back all events until `start()` is called, so that the application can add its listeners first.
  */
 export class ServerConnection implements StreamFeedback {
-  readonly connectionId: string;
+  /** After a move, the client replaces the id of the `hello` with that of its old connection. */
+  connectionId: string;
+  /** Whether the node takes clients over without loss. */
+  readonly canMove: boolean;
   readonly nodeId: string;
   readonly url: URL;
   /** Called for each reply from the node, even if `start()` has not been called. */
@@ -98,7 +108,10 @@ export class ServerConnection implements StreamFeedback {
     this.nodeId = hello.nodeId;
     this.#messageBytesMax = hello.messageBytesMax;
     this.#socket = socket;
-    if (hello.capabilities.length > 0) socket.send(encodeCapabilities(hello.capabilities));
+    this.canMove = hello.capabilities.includes(MOVE);
+    // A client that does not reconnect ends when its node leaves.
+    const capabilities = hello.capabilities.filter((name) => name !== MOVE || settings.reconnect);
+    if (capabilities.length > 0) socket.send(encodeCapabilities(capabilities));
     this.#settings = settings;
     this.#watch = new SilenceWatch(settings.clock, settings.heartbeatTimeoutMs, socket, () => {
       // Does not drop a closing socket, which may still be sending data. The close timeout will end it.
@@ -265,6 +278,12 @@ export class ServerConnection implements StreamFeedback {
       case "goodbye":
         this.#events?.leaving();
         return this.#leave(frame.redirect);
+      case "move":
+        return this.#events?.move(frame);
+      case "moved":
+        // The node has handled all messages, and answers no more requests.
+        this.#hasSentMessages = false;
+        return this.#events?.moved();
       case "publication":
       case "removed":
       case "presence":

@@ -1,5 +1,13 @@
 import type { Channels } from "../channel/channels.ts";
-import { decodeFromClient, encodePong, isErrorReply, isPing, KIND, withoutData } from "../client_protocol.ts";
+import {
+  decodeFromClient,
+  decodeTicket,
+  encodePong,
+  isErrorReply,
+  isPing,
+  KIND,
+  withoutData,
+} from "../client_protocol.ts";
 import type { Pace } from "../connection/fill.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
 import type { ConnectionSink } from "../connection/sink.ts";
@@ -9,10 +17,12 @@ import type { Logs } from "../log/logs.ts";
 import type { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
+import type { Arrivals } from "./arrivals.ts";
 import type { Cluster, RejectionKind } from "./contract.ts";
 import type { DrainParts } from "./drain.ts";
 
-interface Parts extends Pick<DrainParts, "unhandled" | "flushes"> {
+interface Parts extends Pick<DrainParts, "unhandled" | "flushes" | "departures"> {
+  readonly arrivals: Arrivals;
   readonly directory: Directory;
   readonly outboxes: Outboxes;
   readonly router: ClusterRouter;
@@ -40,6 +50,7 @@ export class BackDoor {
     "handler-failed": 0,
   };
   readonly channels: Channels;
+  readonly arrivals: Arrivals;
   readonly logs: Logs;
   readonly turnAway: Parts["turnAway"];
   readonly #parts: Parts;
@@ -47,6 +58,7 @@ export class BackDoor {
   constructor(cluster: Cluster, parts: Parts) {
     this.#parts = parts;
     this.channels = parts.channels;
+    this.arrivals = parts.arrivals;
     this.logs = parts.logs;
     this.turnAway = parts.turnAway;
     backDoors.set(cluster, this);
@@ -67,7 +79,9 @@ export class BackDoor {
 
   /** See `Serving.clientFrame`. */
   clientFrame(connectionId: string, sink: ConnectionSink, frame: Bytes): void {
-    const outbox = this.#parts.directory.localConnection(connectionId)?.outbox;
+    const { departures, directory } = this.#parts;
+    if (frame[0] === KIND.stay) return departures.failed(sink, decodeTicket(frame));
+    const outbox = departures.outboxOf(sink) ?? directory.localConnection(connectionId)?.outbox;
     if (outbox?.sink !== sink) return;
     const reply = frame[0] === KIND.reply ? decodeFromClient(frame) : undefined;
     if (reply?.kind === "reply") return this.#parts.router.replied(outbox, reply);

@@ -52,10 +52,10 @@ export interface ClusterEvents extends RaftEvents {
    * from its directory. When this node itself stops, it emits the event for each peer, with the reason `stopping`.
    */
   nodedown: { nodeId: string; incarnation: string; reason: DownReason };
-  /** A connection of this node was registered. */
-  connectionopen: { connectionId: string; endpoint: string };
-  /** A connection of this node was unregistered. */
-  connectionclose: { connectionId: string };
+  /** A connection of this node was registered. `moved` is true if another node has handed it over. */
+  connectionopen: { connectionId: string; endpoint: string; moved?: boolean };
+  /** A connection of this node was unregistered. `moved` is true if it lives on at another node. */
+  connectionclose: { connectionId: string; moved?: boolean };
   /**
    * A message that this node has sent did not arrive at a connection, or may not have arrived. `outcome` says
    * why. `nodeId` is the node that owns, or last owned, the connection, or null if that node is unknown. Not

@@ -8,6 +8,7 @@ import { CONTROL, type Links, MESSAGES } from "../link/contract.ts";
 import type { RaftPart } from "../raft/contract.ts";
 import type { ClusterStreams } from "../stream/streams.ts";
 import type { ClusterEvents, DrainBatch, DrainReport } from "./contract.ts";
+import type { Departures } from "./departures.ts";
 import type { DrainSettings } from "./drain_options.ts";
 import {
   ARRIVED_SHARE,
@@ -30,6 +31,8 @@ const ANNOUNCE_MS_MAX = 1_000;
 const HAND_OVER_MS_MAX = 2_000;
 /** When the deadline is this close (in ms), the drain also moves clients that still wait for replies. */
 const LAST_CALL_MS = 2_000;
+/** When the deadline is this close (in ms), the clients that have failed to move without loss are redirected. */
+const REDIRECT_MS = 1_000;
 /** Milliseconds between two checks of which clients have reconnected to other nodes. */
 const CHECK_MS = 20;
 /**
@@ -60,6 +63,7 @@ export interface DrainParts {
   readonly statuses: Pick<NodeStatuses, "own">;
   readonly overview: Pick<Overview, "nodes">;
   readonly redirects: Redirects;
+  readonly departures: Departures;
   readonly raft?: Pick<RaftPart, "isLeader" | "transferLeadership"> | undefined;
   readonly events: Emitter<ClusterEvents>;
 }
@@ -95,6 +99,8 @@ export class Drain {
   #isShutdown = false;
   /** The end of the drain, in `Clock.now()` milliseconds. */
   #deadline = Infinity;
+  /** When clients no longer try to move without loss, in `Clock.now()` milliseconds. */
+  #redirectAt = Infinity;
   #running: Promise<DrainReport> | undefined;
 
   constructor(parts: DrainParts) {
@@ -127,6 +133,7 @@ export class Drain {
   /** Ends the drain and leaves the remaining clients on this node. */
   cancel(): void {
     this.#cancelled = true;
+    this.#parts.departures.cancel();
   }
 
   /**
@@ -136,12 +143,14 @@ export class Drain {
    * applies.
    */
   run({ deadlineMs, noticeMs }: DrainSettings, isShutdown: boolean): Promise<DrainReport> {
-    this.#deadline = Math.min(this.#deadline, this.#parts.clock.now() + noticeMs + deadlineMs);
+    const deadline = this.#parts.clock.now() + noticeMs + deadlineMs;
+    this.#deadline = Math.min(this.#deadline, deadline);
+    this.#redirectAt = Math.min(this.#redirectAt, deadline - Math.min(REDIRECT_MS, deadlineMs / 2));
     this.#isShutdown ||= isShutdown;
     return this.#running ??= this.#run(noticeMs, deadlineMs).finally(() => {
       this.#running = undefined;
       // The deadline of a shutdown also applies to `awaitSentMessages()`.
-      if (!this.#isShutdown) this.#deadline = Infinity;
+      if (!this.#isShutdown) this.#deadline = this.#redirectAt = Infinity;
     });
   }
 
@@ -185,6 +194,7 @@ export class Drain {
         await this.#move(batch);
       } else if (this.#left() > 0) {
         this.#countAnonymous();
+        this.#redirectStragglers();
         await sleep(clock, CHECK_MS);
       } else break;
     }
@@ -194,6 +204,7 @@ export class Drain {
     if (this.#isShutdown) streams.stop();
     if (!this.#cancelled) this.#closeAll();
     if (this.#isShutdown) redirects.stop();
+    if (this.#isShutdown) this.#parts.departures.stop();
     return this.#report(Math.round(clock.now() - startedAt));
   }
 
@@ -209,6 +220,16 @@ export class Drain {
   #closeAll(): void {
     this.#updateTargets();
     for (const connection of [...this.#parts.directory.localConnections()]) this.#send(connection);
+  }
+
+  /** Redirects the clients that are still trying to move, if the deadline is near. */
+  #redirectStragglers(): void {
+    if (this.#cancelled || this.#mayMove) return;
+    for (const connection of this.#parts.departures.cancel()) this.#send(connection);
+  }
+
+  get #mayMove(): boolean {
+    return !this.#isOver && this.#parts.clock.now() < this.#redirectAt;
   }
 
   // --- Batches ---
@@ -227,7 +248,7 @@ export class Drain {
     for (const connection of this.#parts.directory.localConnections()) {
       const { outbox } = connection;
       if (!outbox.open || this.#parts.streams.isBusy(outbox)) continue;
-      if (outbox.openRequests > 0 && !isLastCall) continue;
+      if ((outbox.openRequests > 0 && !isLastCall) || this.#parts.departures.isMoving(connection)) continue;
       if (clients.push(connection) === this.#batchSize) break;
       // Without a target, there is no node to overload, so the batch is not cut short.
       if (this.#spread.isEmpty) continue;
@@ -248,6 +269,7 @@ export class Drain {
     const awaitsQueue = isCostly ? this.#queueWait(startedAt, clients.length, sent - wanted) : () => false;
     await this.#until(Infinity, () => {
       this.#countAnonymous();
+      this.#redirectStragglers();
       return !awaitsQueue() && (arrived() >= wanted || clock.now() - startedAt >= BATCH_MS_MAX);
     });
     const ms = Math.round(clock.now() - startedAt);
@@ -276,7 +298,7 @@ export class Drain {
   }
 
   /**
-   * Redirects a client to another node. If no other node can take the client, closes it without a redirect
+   * Moves or redirects a client to another node. If no other node can take the client, closes it without a redirect
    * and returns false.
    */
   #send(connection: LocalConnection): boolean {
@@ -285,6 +307,10 @@ export class Drain {
     const ownId = details.ownId ? connectionId : null;
     const target = this.#spread.next();
     const url = this.#parts.redirects.urlAt(target, details.endpoint, ownId);
+    if (this.#countMove(connection, target) && url !== undefined) {
+      this.#parts.departures.start(connection, url, () => this.#nextUrl(connection));
+      return true;
+    }
     this.#parts.redirects.send(connection, url, this.#deadline);
     this.#sent++;
     if (target === undefined || url === undefined) {
@@ -293,6 +319,35 @@ export class Drain {
     }
     if (ownId === null) this.#anonymous++;
     else this.#missing.set(ownId, target);
+    this.#targetOf(target).sent++;
+    return true;
+  }
+
+  /** Chooses the target for a client's next attempt to move. Without one, a later batch redirects the client. */
+  #nextUrl(connection: LocalConnection): string | undefined {
+    const { connectionId, details: { endpoint, ownId } } = connection;
+    this.#updateTargets();
+    const target = this.#spread.next();
+    if (!this.#countMove(connection, target)) return undefined;
+    return this.#parts.redirects.urlAt(target, endpoint, ownId ? connectionId : null);
+  }
+
+  /**
+   * Returns whether the client can move to `target` without loss, and if so, counts it as sent there. An earlier
+   * attempt of the client no longer counts.
+   */
+  #countMove(connection: LocalConnection, target: string | undefined): boolean {
+    const earlier = this.#missing.get(connection.connectionId);
+    if (earlier !== undefined) {
+      this.#missing.delete(connection.connectionId);
+      this.#sent--;
+      this.#targetOf(earlier).sent--;
+    }
+    if (target === undefined || !this.#mayMove || !this.#parts.departures.canMove(connection, target)) {
+      return false;
+    }
+    this.#missing.set(connection.connectionId, target);
+    this.#sent++;
     this.#targetOf(target).sent++;
     return true;
   }
@@ -363,7 +418,7 @@ export class Drain {
     await this.#until(Infinity, () => {
       this.#countAnonymous();
       const isPatient = quietMs() < PATIENCE_MS && this.#missingCount > 0;
-      return !isPatient && !(this.#isShutdown && this.#isBusy());
+      return !isPatient && !this.#parts.departures.isBusy && !(this.#isShutdown && this.#isBusy());
     });
   }
 

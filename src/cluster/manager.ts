@@ -1,3 +1,4 @@
+import { ChannelRequests } from "../channel/channel_requests.ts";
 import { Channels } from "../channel/channels.ts";
 import { describeChannels } from "../channel/contract.ts";
 import type { Outboxes } from "../connection/outboxes.ts";
@@ -9,7 +10,7 @@ import { describeThrown, FlotillaError, notRunning, shown } from "../lib/errors.
 import { Emitter, type Unsubscribe } from "../lib/events.ts";
 import { silentLogger } from "../lib/logger.ts";
 import type { ClusterLinks } from "../link/links.ts";
-import { GREETING_PORT, NODE_REQUESTS_PORT, RAFT_PORT, STATUS_PORT } from "../link/ports.ts";
+import { GREETING_PORT, MOVES_PORT, NODE_REQUESTS_PORT, RAFT_PORT, STATUS_PORT } from "../link/ports.ts";
 import { Callbacks } from "../load/callbacks.ts";
 import { balances, openAccount } from "../load/ledger.ts";
 import type { RaftPart, Recovered, ReplicatedMap, WaitOptions } from "../raft/contract.ts";
@@ -18,6 +19,7 @@ import { NodeRequests } from "../router/node_requests.ts";
 import type { ClusterRouter } from "../router/router.ts";
 import { ClusterStreams } from "../stream/streams.ts";
 import { Admittance } from "./admittance.ts";
+import { Arrivals } from "./arrivals.ts";
 import { BackDoor } from "./back_door.ts";
 import type {
   BroadcastOptions,
@@ -31,6 +33,7 @@ import type {
   DrainReport,
   ListOptions,
 } from "./contract.ts";
+import { Departures } from "./departures.ts";
 import { Drain, type DrainParts } from "./drain.ts";
 import { type DrainSettings, resolveDrainOptions } from "./drain_options.ts";
 import { Joining } from "./joining.ts";
@@ -42,6 +45,7 @@ import { OwnConnections } from "./own_connections.ts";
 import type { RankWeights } from "./rank_targets.ts";
 import { Rebalance } from "./rebalance.ts";
 import { Redirects } from "./redirects.ts";
+import type { Redemption } from "./tickets.ts";
 
 /** The parts of a node, wired by `createCluster()` or by hand. */
 export interface ClusterParts {
@@ -65,6 +69,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
   readonly #logs: NodeLogs;
   readonly #channels: Channels;
   readonly #nodeRequests: NodeRequests;
+  readonly #moveRequests: ChannelRequests;
   readonly #statuses: NodeStatuses;
   readonly #overview: Overview;
   readonly #connections: OwnConnections;
@@ -118,7 +123,29 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#events = new Emitter(logger);
     this.#statuses = new NodeStatuses(links, !this.#takesNoClients);
     this.#overview = new Overview({ ...parts, statuses: this.#statuses });
-    this.#connections = new OwnConnections({ ...parts, channels: this.#channels, events: this.#events });
+    const channels = this.#channels, statuses = this.#statuses;
+    const redirects = new Redirects(clock, statuses, this.#overview);
+    const departures = new Departures({
+      ...parts,
+      clock,
+      random: options.random,
+      channels,
+      streams: this.#streams,
+      statuses,
+      redirects,
+    });
+    this.#connections = new OwnConnections({ ...parts, channels, departures, events: this.#events });
+    this.#moveRequests = new ChannelRequests({
+      links,
+      port: MOVES_PORT,
+      clock,
+      logger,
+      options: routerOptions,
+      joined: (options) => this.#joined("move a client", options),
+    }, {
+      redeem: (redemption) => departures.redeem(redemption as Redemption),
+      release: (ticket) => departures.release(ticket as string),
+    });
     this.#joining = new Joining(() => this.isDiscovering, directory, this.#channels, clock);
     this.#admittance = new Admittance(links, clock);
     // Guests and witnesses need the option only if they use channels.
@@ -136,7 +163,8 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       streams: this.#streams,
       statuses: this.#statuses,
       overview: this.#overview,
-      redirects: new Redirects(clock, this.#statuses, this.#overview),
+      redirects,
+      departures,
       events: this.#events,
     };
     this.#drain = new Drain(this.#drainParts);
@@ -147,6 +175,13 @@ export class ClusterManager implements Cluster, AsyncDisposable {
       channels: this.#channels,
       logs: this.#logs,
       nodeRequests: this.#nodeRequests,
+      arrivals: new Arrivals({
+        ...parts,
+        channels,
+        connections: this.#connections,
+        requests: this.#moveRequests,
+        takesClients: () => this.running && !this.#turnsClientsAway,
+      }),
       turnAway: (endpoint, ownId, requestUrl) => this.#turnAway(endpoint, ownId, requestUrl),
     });
     if (options.rebalance) {
@@ -583,6 +618,7 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     this.#joining.stop();
     this.#channels.stop();
     this.#nodeRequests.stop();
+    this.#moveRequests.stop();
     const logsStopped = this.#logs.stop();
     await this.#drain.awaitSentMessages();
     await links.stop();
@@ -595,10 +631,13 @@ export class ClusterManager implements Cluster, AsyncDisposable {
     return report;
   }
 
+  get #turnsClientsAway(): boolean {
+    return this.#statuses.own.draining && !this.#drain.isGivingNotice;
+  }
+
   /** See `Serving.turnAway`. */
   #turnAway(endpoint: string, ownId: string | null, requestUrl?: string): string | null {
-    const isDraining = this.#statuses.own.draining && !this.#drain.isGivingNotice;
-    if (isDraining) return this.#drain.turnAway(endpoint, ownId, requestUrl);
+    if (this.#turnsClientsAway) return this.#drain.turnAway(endpoint, ownId, requestUrl);
     if (this.running) return null;
     if (this.#state === "new") {
       const { logger } = this.#parts.options;

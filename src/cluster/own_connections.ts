@@ -7,6 +7,7 @@ import { CLOSE } from "../net/close_codes.ts";
 import { describeThrown, FlotillaError, shown } from "../lib/errors.ts";
 import type { Emitter } from "../lib/events.ts";
 import type { ClusterEvents } from "./contract.ts";
+import type { Departures } from "./departures.ts";
 import { ConnectionHealth } from "./health.ts";
 import type { ResolvedOptions } from "./options.ts";
 
@@ -18,6 +19,7 @@ interface Parts {
   readonly outboxes: Outboxes;
   readonly channels: Channels;
   readonly events: Emitter<ClusterEvents>;
+  readonly departures: Pick<Departures, "handOver">;
   readonly options: Pick<ResolvedOptions, "clock" | "logger">;
 }
 
@@ -34,7 +36,9 @@ export class OwnConnections {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#health = new ConnectionHealth(parts.directory);
-    parts.directory.onLost((connection) => this.#replaced(connection));
+    parts.directory.onLost((connection) =>
+      parts.departures.handOver(connection) ? this.#movedAway(connection) : this.#replaced(connection)
+    );
   }
 
   /** See `ClusterManager.registerConnection`. */
@@ -71,6 +75,21 @@ export class OwnConnections {
     this.#parts.channels.opened(connection);
     if (earlier !== undefined) this.#replaced(earlier);
     this.#parts.events.emit("connectionopen", { connectionId, endpoint });
+  }
+
+  /** Registers a connection that has moved here. It is in its channels already. */
+  adopt({ connectionId, details, outbox }: LocalConnection): void {
+    const { directory, events } = this.#parts;
+    const earlier = directory.localConnection(connectionId);
+    directory.register(connectionId, details, outbox);
+    if (earlier !== undefined) this.#replaced(earlier);
+    events.emit("connectionopen", { connectionId, endpoint: details.endpoint, moved: true });
+  }
+
+  #movedAway(connection: LocalConnection): void {
+    this.#parts.channels.replaced(connection);
+    this.#parts.outboxes.keep(connection.outbox);
+    this.#parts.events.emit("connectionclose", { connectionId: connection.connectionId, moved: true });
   }
 
   /** See `ClusterManager.unregisterConnection`. */

@@ -22,9 +22,11 @@ const STEP_CLIENTS_MAX = 100;
  * cannot be redirected.
  */
 const STEP_CONSIDERED_MAX = 10_000;
+/** How often an SDK client tries to move. A load balancer may lead it back to this node each time. */
+const ATTEMPTS_MAX = 4;
 
 export interface RebalanceParts
-  extends Pick<DrainParts, "clock" | "links" | "overview" | "redirects" | "streams"> {
+  extends Pick<DrainParts, "clock" | "links" | "overview" | "redirects" | "departures" | "streams"> {
   readonly directory: Pick<Directory, "localConnections" | "lastHandle">;
   readonly statuses: Pick<NodeStatuses, "onTarget">;
 }
@@ -82,7 +84,7 @@ export class Rebalance {
   }
 
   #move(count: number): void {
-    const { directory, redirects, streams } = this.#parts;
+    const { departures, directory, redirects, streams } = this.#parts;
     let target = this.#spread.next();
     let [moved, considered] = [0, 0];
     for (const connection of directory.localConnections()) {
@@ -93,10 +95,13 @@ export class Rebalance {
       const { connectionId, details: { endpoint, ownId }, outbox } = connection;
       if (!outbox.open || outbox.openRequests > 0 || streams.isBusy(outbox)) continue;
       // A slow upload could outlast the time that a redirected client gets for its last messages.
-      if (outbox.sink.isUploading === true) continue;
+      if (outbox.sink.isUploading === true || departures.isMoving(connection)) continue;
       const url = redirects.urlAt(target, endpoint, ownId ? connectionId : null);
       if (!redirects.canSend(outbox.sink, url)) continue;
-      redirects.send(connection, url);
+      if (target !== undefined && url !== undefined && departures.canMove(connection, target)) {
+        let attempts = 1;
+        departures.start(connection, url, () => attempts++ < ATTEMPTS_MAX ? url : undefined);
+      } else redirects.send(connection, url);
       target = this.#spread.next();
       moved++;
     }

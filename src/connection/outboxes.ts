@@ -16,7 +16,7 @@ export class Outboxes {
    */
   readonly streamMemory: ClientMemory;
   /**
-   * The outboxes given to `replace()`, by their sinks. This is a WeakMap, because `socketClosed()` is not
+   * The outboxes given to `keep()`, by their sinks. This is a WeakMap, because `socketClosed()` is not
    * guaranteed to be called for every sink.
    */
   readonly #replaced = new WeakMap<ConnectionSink, Outbox>();
@@ -45,8 +45,13 @@ export class Outboxes {
    */
   replace(outbox: Outbox, code: number, reason: string): void {
     outbox.retire();
-    this.#replaced.set(outbox.sink, outbox);
+    this.keep(outbox);
     closeSink(outbox.sink, code, reason);
+  }
+
+  /** Makes `socketClosed()` find the outbox of a connection that is no longer registered. */
+  keep(outbox: Outbox): void {
+    this.#replaced.set(outbox.sink, outbox);
   }
 
   /**

@@ -16,6 +16,12 @@ export interface ConnectionSink extends Pick<Socket, "bufferedBytes" | "replyWai
    * the client's rights in that channel. Returns true if the client had requested the subscription.
    */
   removedFrom?(channel: string, by: RemovedBy): boolean;
+  /** Returns what the client has asked for in a channel. Undefined unless the subscription depends on its rights. */
+  wishFor?(channel: string): { readonly presence: boolean } | undefined;
+  /** Called when another node has taken the connection over. The socket stays open for its last messages. */
+  movedAway?(): void;
+  /** Whether the client's identity names a connectionId. */
+  readonly hasGivenId?: boolean | undefined;
   /**
    * Wraps a binary message of the application, so that an SDK client can distinguish it from frames of the
    * protocol (`client_protocol.ts`). Undefined for other clients, which get plain messages.

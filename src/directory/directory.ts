@@ -147,6 +147,11 @@ export class Directory implements LinkService {
     return this.#own.unregister(connectionId, handle);
   }
 
+  /** Resolves when all connected peers know which connections this node has now. */
+  confirmed(): Promise<void> {
+    return this.#replication.confirmed();
+  }
+
   /** Returns the outbox of this node's own connection with the given handle. */
   outbox(handle: number): Outbox | undefined {
     return this.#own.byHandle(handle)?.outbox;

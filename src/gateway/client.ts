@@ -1,3 +1,4 @@
+import type { CarriedSubscription } from "../channel/transfers.ts";
 import {
   announcementOf,
   checkErrorLength,
@@ -102,6 +103,10 @@ export class Client implements ConnectionSink {
 
   get bufferedBytes(): number {
     return this.#socket.bufferedBytes;
+  }
+
+  get hasGivenId(): boolean {
+    return this.#identity.connectionId !== undefined;
   }
 
   get isPaused(): boolean {
@@ -234,6 +239,7 @@ export class Client implements ConnectionSink {
     if (topic >= TOPIC.subscribe && topic <= TOPIC.members) {
       return this.#channels.answer(request).catch(asChannelError);
     }
+    if (topic === TOPIC.fence) return Promise.resolve(this.#inTurn(() => {})).then(() => "");
     const handler = topic === TOPIC.message
       ? () => this.#confirmed(data)
       : topic === TOPIC.application && onRequest !== undefined
@@ -266,6 +272,20 @@ export class Client implements ConnectionSink {
   /** Subscribes the client to the channels listed in its identity and its URL. */
   enter(inUrl: readonly string[]): void {
     this.#channels.subscribeInitially(Object.keys(this.#identity.channels ?? {}), inUrl);
+  }
+
+  /** Must be called instead of `enter()` for a client that has moved here with these subscriptions. */
+  arrived(subscriptions: readonly CarriedSubscription[]): void {
+    if (this.#identity.channels !== undefined) this.enter([]);
+    if (subscriptions.length > 0) this.#channels.recheck(subscriptions);
+  }
+
+  movedAway(): void {
+    this.#channels.ended();
+  }
+
+  wishFor(channel: string): { readonly presence: boolean } | undefined {
+    return this.#ownChannels?.wishFor(channel);
   }
 
   removedFrom(channel: string, by: RemovedBy): boolean {

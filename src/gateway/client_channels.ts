@@ -1,4 +1,5 @@
 import { checkChannelName } from "../channel/contract.ts";
+import type { CarriedSubscription } from "../channel/transfers.ts";
 import { decodeSubscribe, type RequestFrame, TOPIC } from "../client_protocol.ts";
 import type { ConnectionSink, RemovedBy } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
@@ -28,8 +29,8 @@ const BATCH = 16;
  */
 const SURPLUS_WAITS_MAX = 1_000;
 /** A client can subscribe to this many channels even if the node has reached `nodeSubscriptionsMax`. */
-const OWN_CHANNELS = 16;
-const NODE_IS_FULL = "the node has too many subscriptions (nodeSubscriptionsMax)";
+export const OWN_CHANNELS = 16;
+export const NODE_IS_FULL = "the node has too many subscriptions (nodeSubscriptionsMax)";
 const TOO_MANY_WAITS = "too many subscriptions of this client are waiting for a slow node";
 
 /**
@@ -350,6 +351,24 @@ export class ClientChannels {
     if (!channels.unsubscribe(this.#connectionId, this.#sink, channel, isFinal)) return;
     // Charges for the joining, too. If joining cost at once, a reconnect to many large channels would have to wait.
     this.#rights.requests.charge(channels.presenceSteps(channel));
+  }
+
+  /** See `ConnectionSink.wishFor`. */
+  wishFor(channel: string): { readonly presence: boolean } | undefined {
+    const wish = this.#subscribed.get(channel);
+    return wish && { presence: wish.presence };
+  }
+
+  /** Checks the subscriptions that the client has brought from another node, as after a renewal. */
+  recheck(subscriptions: readonly CarriedSubscription[]): void {
+    const due = subscriptions.flatMap(({ channel, wish }) =>
+      wish === undefined ? [] : { channel, wish: Object.assign(this.#wishFor(channel), wish) }
+    );
+    void this.#startEach(
+      due,
+      this.#rights.rechecks,
+      ({ channel, wish }) => this.#enterOrRevoke(channel, wish),
+    );
   }
 
   /** See `ConnectionSink.removedFrom`. */

@@ -9,6 +9,7 @@ import { decoded } from "../sockets/plain_path.ts";
 import type { Admission } from "./admission.ts";
 import { Client, ClientEvents, type ClientHandlers } from "./client.ts";
 import { Expiry } from "./expiry.ts";
+import { Newcomer } from "./newcomer.ts";
 import type { ServedCluster } from "./serving.ts";
 
 /** All clients without tags share this empty object, to save memory. */
@@ -37,24 +38,33 @@ export function opener(
   arrival: Arrival,
   identifyAgain?: (request: Request) => Promise<Admission>,
 ): OpenSocket {
-  const open: OpenSocket = (socket) => admit(cluster, options, admission, socket, arrival);
-  if (!admission.admitted || (admission.identity.expiresAt ?? Infinity) === Infinity) return open;
+  const eventsOf = eventsFor(cluster, admission, arrival, identifyAgain);
+  return (socket) => admit(cluster, options, admission, socket, arrival, eventsOf);
+}
+
+/** Returns the handlers for the events of a client's socket. */
+type EventsOf = (client: Client, socket: Socket) => SocketEvents;
+
+function eventsFor(
+  cluster: ServedCluster,
+  admission: Admission,
+  arrival: Arrival,
+  identifyAgain: ((request: Request) => Promise<Admission>) | undefined,
+): EventsOf {
+  if (!admission.admitted || (admission.identity.expiresAt ?? Infinity) === Infinity) {
+    return (client) => new ClientEvents(client);
+  }
   const authorization = {
     identity: admission.identity,
     url: arrival.url,
     headers: new Headers(arrival.headers),
     identify: arrival.isSdk ? identifyAgain : undefined,
   };
-  return (socket) => {
-    const events = open(socket);
-    const client = events instanceof ClientEvents ? events.client : undefined;
-    const expiry = new Expiry(events, socket, {
+  return (client, socket) =>
+    client.expiry = new Expiry(new ClientEvents(client), socket, {
       ...authorization,
-      renewed: (identity, removed) => client?.renewed(identity, removed),
+      renewed: (identity, removed) => client.renewed(identity, removed),
     }, cluster.serving);
-    if (client !== undefined) client.expiry = expiry;
-    return expiry;
-  };
 }
 
 /** The details of a client's handshake. */
@@ -63,6 +73,8 @@ export interface Arrival {
   readonly headers: Headers;
   /** Whether the client speaks the protocol in `client_protocol.ts`. */
   readonly isSdk: boolean;
+  /** Whether the client says that it is moving here from another node: see `MOVE_SUBPROTOCOL`. */
+  readonly isMoving: boolean;
   /** The client's address. Undefined if it is unknown. */
   readonly remote: Pick<RemoteAddress, "address" | "port"> | undefined;
   /** The longest message that the client may send, in bytes. */
@@ -80,6 +92,7 @@ function admit(
   admission: Admission,
   socket: Socket,
   arrival: Arrival,
+  eventsOf: EventsOf,
 ): SocketEvents {
   if (!admission.admitted) {
     cluster.serving.countRejection(admission.kind);
@@ -116,17 +129,30 @@ function admit(
   // The `hello` frame must reach the client first, so it is sent before the client is registered.
   if (isSdk) socket.send(encodeHello(connectionId, cluster.nodeId, messageBytesMax));
   cluster.serving.replies.clientConnected();
-  const client = new Client(cluster, options, connectionId, socket, identity, { ...arrival, requestUrl });
-  cluster.registerConnection(connectionId, {
+  const clientAs = (id: string): Client =>
+    new Client(cluster, options, id, socket, identity, { ...arrival, requestUrl });
+  const details = {
     endpoint,
     remoteAddress: remote === undefined ? null : hostAndPort(remote.address, remote.port),
     connectedAt: cluster.serving.clock.wallTime(),
     userId,
     ownId,
     tags,
-  }, client);
+  };
+  if (isSdk && arrival.isMoving) {
+    return new Newcomer(cluster.serving, socket, {
+      givenId: ownId ? connectionId : identity.connectionId ?? null,
+      details,
+      open(id) {
+        const client = clientAs(id);
+        return { client, events: eventsOf(client, socket) };
+      },
+    });
+  }
+  const client = clientAs(connectionId);
+  cluster.registerConnection(connectionId, details, client);
   if (names.length > 0 || channels !== undefined) client.enter(names);
-  return new ClientEvents(client);
+  return eventsOf(client, socket);
 }
 
 /**

@@ -1,8 +1,9 @@
 import type { Channels } from "../channel/channels.ts";
+import type { CarriedConnection } from "../channel/transfers.ts";
 import type { Cluster, DrainOptions, RejectionKind } from "../cluster/contract.ts";
 import type { MemberOptions } from "../channel/contract.ts";
 import type { Pace } from "../connection/fill.ts";
-import type { ConnectionSink } from "../connection/sink.ts";
+import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
 import type { Bytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -110,6 +111,21 @@ export interface Serving {
     | "isFull"
     | "isSubscribed"
   >;
+  /** Takes over the SDK clients that move here from other nodes: see `Arrivals`. */
+  readonly arrivals: {
+    redeem(
+      ticket: string,
+      bearer: { userId: string | null; givenId: string | null },
+    ): Promise<CarriedConnection>;
+    takeOver(
+      ticket: string,
+      carried: CarriedConnection,
+      details: ConnectionDetails,
+      sink: ConnectionSink,
+      registered: () => void,
+    ): Promise<void>;
+    closed(connectionId: string, sink: ConnectionSink): void;
+  };
   readonly logs: Pick<Logs, "store" | "clients" | "appendBytesMax" | "log" | "list">;
   /** Adds one rejection to `cluster.stats()`. */
   countRejection(kind: RejectionKind): void;

@@ -10,12 +10,15 @@ import type { Bytes } from "../lib/bytes.ts";
 import { decodeCbor, encodeCbor } from "../lib/codec/cbor.ts";
 import { asList, asText, asTuple } from "../lib/codec/shape.ts";
 
+export const MOVE_CAPABILITY = "move";
+
 /**
  * The capabilities of this release. Never rename or remove one. A name that begins with `raft:` must also be
  * enabled by the leader before it is used (raft/membership/capabilities.ts).
  * - `recover`: takes part in forming a cluster anew after its majority was lost.
+ * - `move`: takes SDK clients over without loss, and has the ports `MOVES_PORT` and `BARRIER_PORT`.
  */
-export const CAPABILITIES: readonly string[] = ["recover"];
+export const CAPABILITIES: readonly string[] = ["recover", MOVE_CAPABILITY];
 
 const NAME_BYTES_MAX = 64;
 

@@ -17,4 +17,6 @@ export const CHANNEL_REQUESTS_PORT = 11;
 export const CHANNEL_LISTS_PORT = 12;
 export const CLOSE_NOTICES_PORT = 13;
 export const CLOSE_REQUESTS_PORT = 14;
+export const MOVES_PORT = 15;
+export const BARRIER_PORT = 16;
 export const LOGS_PORT = 17;

@@ -1,4 +1,4 @@
-import { SUBPROTOCOL } from "../client_protocol.ts";
+import { offersMove, SUBPROTOCOL } from "../client_protocol.ts";
 import { FlotillaError, shown } from "../lib/errors.ts";
 import { checkOptions } from "../lib/option_rules.ts";
 import { identifyAccepted } from "../gateway/admission.ts";
@@ -75,14 +75,22 @@ export function acceptor(
   const messageBytesMax = Math.min(settings.limits.messageBytes, serving.messageBytesMax);
   const take = (
     webSocket: ServerWebSocket | BunWebSocket,
-    { url, remote, offer }: ReadHandshake,
+    { url, remote, offer, isMoving }: ReadHandshake,
     identity: Identity | null,
     closeCount: number,
   ): void => {
     // On Deno and Bun, the socket does not show which subprotocol the application accepted, so fall back to
     // the first subprotocol that the client offered.
     const isSdk = (("protocol" in webSocket && webSocket.protocol) || offer) === SUBPROTOCOL;
-    const arrival: Arrival = { url, headers: new Headers(), remote, messageBytesMax, isSdk, closeCount };
+    const arrival: Arrival = {
+      url,
+      headers: new Headers(),
+      remote,
+      messageBytesMax,
+      isSdk,
+      isMoving,
+      closeCount,
+    };
     const wanted: WantedUpgrade = {
       open: opener(cluster, options, identifyAccepted(url, identity, serving, limiter.pace), arrival),
       ...socketOptions(arrival),
@@ -108,7 +116,7 @@ export function acceptor(
   };
 }
 
-interface ReadHandshake extends Pick<Arrival, "url" | "remote"> {
+interface ReadHandshake extends Pick<Arrival, "url" | "remote" | "isMoving"> {
   /** The first subprotocol that the client has offered. */
   readonly offer: string | undefined;
 }
@@ -123,5 +131,6 @@ function readHandshake({ url = "/", headers, socket = {} }: Handshake, proxies: 
     url: (URL.parse(url, base) ?? URL.parse(url, UNKNOWN_HOST))?.href ?? UNKNOWN_HOST,
     remote: address === undefined ? undefined : proxies.clientOf(remoteAddress({ address, port }), { get }),
     offer: firstOffer(get("sec-websocket-protocol") ?? ""),
+    isMoving: offersMove(get("sec-websocket-protocol")),
   };
 }

@@ -1,4 +1,4 @@
-import { SUBPROTOCOL } from "../client_protocol.ts";
+import { offersMove, SUBPROTOCOL } from "../client_protocol.ts";
 import { type Admission, identify, NO_MEMORY, originAllowed, remedyForOrigin } from "../gateway/admission.ts";
 import { JOIN_STEPS } from "../gateway/client_channels.ts";
 import { opener, socketOptions } from "../gateway/opener.ts";
@@ -55,7 +55,7 @@ export function clientRoute(
       cluster.serving.countRejection("too-many");
       return refusal;
     }
-    const protocol = firstOffer(c.req.header("sec-websocket-protocol"));
+    const offers = c.req.header("sec-websocket-protocol"), protocol = firstOffer(offers);
     const isSdk = protocol === SUBPROTOCOL;
     const messageBytesMax = Math.min(context.messageBytes, serving.messageBytesMax);
     const identifyIn = (request: Request): Promise<Admission> =>
@@ -69,7 +69,8 @@ export function clientRoute(
     if (subscriptions > 0) await scheduler.admit("request", serving, subscriptions * JOIN_STEPS);
     const identifyAgain = (request: Request): Promise<Admission> =>
       identifyIn(request).finally(() => scheduler.admit("request", request, JOIN_STEPS));
-    const arrival = { url: c.req.url, headers, isSdk, remote: context.remote, messageBytesMax, closeCount };
+    const { remote } = context, isMoving = offersMove(offers);
+    const arrival = { url: c.req.url, headers, isSdk, isMoving, remote, messageBytesMax, closeCount };
     return upgrade(c, opener(cluster, options, admission, arrival, identifyAgain), {
       ...socketOptions(arrival),
       protocol,

@@ -1,0 +1,73 @@
+import { FlotillaError, hasCode, shown } from "../lib/errors.ts";
+import { MOVE_CAPABILITY } from "../link/capabilities.ts";
+import type { Links, Session } from "../link/contract.ts";
+import { BARRIER_PORT } from "../link/ports.ts";
+import type { NodeRequestsContext } from "../router/node_requests.ts";
+import type { Publisher } from "../router/publisher.ts";
+import { ChannelRequests } from "./channel_requests.ts";
+
+/** The audience of a marker. It is neither a channel nor a user, so nobody gets the marker. */
+const NOBODY = "-";
+
+/**
+ * Waits until this node has passed on everything that any node has published so far. Each node sends a _marker_: an
+ * empty publication, which passes all queues behind the earlier ones.
+ */
+export class PublicationBarrier {
+  readonly #links: Pick<Links, "nodeId" | "sessions">;
+  readonly #publisher: Publisher;
+  readonly #requests: ChannelRequests;
+  readonly #listRequests: ChannelRequests;
+  /** Settles when the latest round of markers has ended. */
+  #latest: Promise<void> = Promise.resolve();
+  /** The round that has not begun yet. Thousands of moving clients share it. */
+  #next: Promise<void> | undefined;
+
+  constructor(
+    context: Omit<NodeRequestsContext, "port"> & { readonly links: Pick<Links, "sessions"> },
+    publisher: Publisher,
+    listRequests: ChannelRequests,
+  ) {
+    this.#links = context.links;
+    this.#publisher = publisher;
+    this.#listRequests = listRequests;
+    this.#requests = new ChannelRequests({ ...context, port: BARRIER_PORT }, {
+      mark: (nodeId) => this.#mark(nodeId as string),
+    });
+  }
+
+  /** Rejects if a node is too slow, for example with `timeout`. Ignores nodes that stop or are lost meanwhile. */
+  passed(): Promise<void> {
+    const begin = (): Promise<void> => {
+      this.#next = undefined;
+      return this.#round();
+    };
+    return this.#next ??= this.#latest = this.#latest.then(begin, begin);
+  }
+
+  stop(): void {
+    this.#requests.stop();
+  }
+
+  async #round(): Promise<void> {
+    await Promise.all([...this.#links.sessions()].map((session) => this.#ask(session)));
+    await this.#mark(this.#links.nodeId);
+  }
+
+  async #ask({ nodeId, capabilities }: Session): Promise<void> {
+    try {
+      if (capabilities.has(MOVE_CAPABILITY)) await this.#requests.call(nodeId, "mark", this.#links.nodeId);
+      // An older release sends no markers. Its reply also follows its publications, unless the lane is full.
+      else await this.#listRequests.call(nodeId, "counts", []);
+    } catch (thrown) {
+      if (!hasCode(thrown, "node-lost") && !hasCode(thrown, "not-running")) throw thrown;
+    }
+  }
+
+  async #mark(nodeId: string): Promise<void> {
+    const { unknown } = await this.#publisher.publish({ audience: NOBODY }, "", () => [nodeId]);
+    if (unknown === 0) return;
+    const why = `node ${shown(nodeId)} is behind; try again later`;
+    throw new FlotillaError("timeout", `cannot wait for earlier publications: ${why}`);
+  }
+}

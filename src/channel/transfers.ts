@@ -1,0 +1,104 @@
+import type { LocalConnection } from "../connection/local_connection.ts";
+import type { Outbox } from "../connection/outbox.ts";
+import { type Audiences, channelAudience, isChannel, userAudience } from "./audiences.ts";
+import type { Feeds } from "./feeds.ts";
+
+/** A subscription that a moving client takes to its next node. Travels as JSON. */
+export interface CarriedSubscription {
+  readonly channel: string;
+  /** JSON text. */
+  readonly info: string;
+  readonly joinedAt: number;
+  /** Set if the subscription depends on the client's rights. Undefined if only `add()` has made it. */
+  readonly wish: { readonly presence: boolean } | undefined;
+}
+
+/** What a moving client keeps. Travels as JSON. */
+export interface CarriedConnection {
+  readonly connectionId: string;
+  readonly connectedAt: number;
+  readonly subscriptions: readonly CarriedSubscription[];
+}
+
+/** Takes the subscriptions of moving clients from this node to others, and from others to this one. */
+export class Transfers {
+  readonly #audiences: Audiences;
+  readonly #feeds: Feeds;
+  readonly #standbys = new Set<LocalConnection>();
+  /** By connectionId. Each promise resolves when the connection's subscriptions may change again. */
+  readonly #frozen = new Map<string, Promise<void>>();
+
+  constructor(audiences: Audiences, feeds: Feeds) {
+    this.#audiences = audiences;
+    this.#feeds = feeds;
+  }
+
+  // --- On the old node ---
+
+  subscriptionsOf(outbox: Outbox): CarriedSubscription[] {
+    return this.#channelsOf(outbox).flatMap((channel) => {
+      const subscription = this.#audiences.subscriptionOf(channelAudience(channel), outbox);
+      if (subscription === undefined) return [];
+      const { info, joinedAt } = subscription;
+      return { channel, info, joinedAt, wish: outbox.sink.wishFor?.(channel) };
+    });
+  }
+
+  /**
+   * Makes `add()` and `remove()` of a connection wait until the returned function is called. The next node would
+   * not learn of a change after `subscriptionsOf()`.
+   */
+  freeze(connectionId: string): () => void {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#frozen.set(connectionId, promise);
+    return () => {
+      if (this.#frozen.get(connectionId) === promise) this.#frozen.delete(connectionId);
+      resolve();
+    };
+  }
+
+  /** Calls `change` as soon as the connection is not frozen, usually at once. */
+  whenThawed(connectionId: string, change: () => unknown): unknown {
+    const thawed = this.#frozen.get(connectionId);
+    return thawed === undefined ? change() : thawed.then(() => this.whenThawed(connectionId, change));
+  }
+
+  /** Sends a client the presence events that still wait for it. */
+  flushEvents(outbox: Outbox): void {
+    for (const channel of this.#channelsOf(outbox)) this.#feeds.flush(channel, outbox.sink);
+  }
+
+  #channelsOf(outbox: Outbox): string[] {
+    return [...this.#audiences.audiencesOf(outbox)].filter(isChannel).map((audience) => audience.slice(1));
+  }
+
+  // --- On the new node ---
+
+  /** Returns the recipients of a broadcast: the `registered` connections, and those that stand by. */
+  everyone(registered: Iterable<LocalConnection>): Iterable<LocalConnection> {
+    return this.#standbys.size === 0 ? registered : [...registered, ...this.#standbys];
+  }
+
+  /**
+   * Subscribes a connection that is not registered yet. Resolves when all nodes send its publications here.
+   * `endStandby()` must follow, even if the call fails.
+   */
+  async standBy(connection: LocalConnection, subscriptions: readonly CarriedSubscription[]): Promise<void> {
+    const { details: { userId }, outbox } = connection;
+    this.#standbys.add(connection);
+    if (userId !== null) this.#audiences.join(userAudience(userId), connection, "null");
+    for (const { channel, info, joinedAt, wish } of subscriptions) {
+      this.#audiences.join(channelAudience(channel), connection, info, joinedAt);
+      const presence = wish?.presence === true ? this.#audiences.presenceOf(channel) : undefined;
+      if (presence !== undefined) this.#feeds.add(channel, presence, outbox);
+    }
+    await Promise.all(
+      [...this.#audiences.audiencesOf(outbox)].map((each) => this.#audiences.confirmed(each)),
+    );
+  }
+
+  /** Must be called when the connection is registered or given up. Keeps its subscriptions. */
+  endStandby(connection: LocalConnection): void {
+    this.#standbys.delete(connection);
+  }
+}

@@ -1,0 +1,94 @@
+import type { ChannelRequests } from "../channel/channel_requests.ts";
+import type { Channels } from "../channel/channels.ts";
+import type { CarriedConnection } from "../channel/transfers.ts";
+import type { LocalConnection } from "../connection/local_connection.ts";
+import type { Outboxes } from "../connection/outboxes.ts";
+import type { ConnectionDetails, ConnectionSink } from "../connection/sink.ts";
+import { FlotillaError, shown } from "../lib/errors.ts";
+import { MOVE_CAPABILITY } from "../link/capabilities.ts";
+import type { Links } from "../link/contract.ts";
+import type { OwnConnections } from "./own_connections.ts";
+import { type Bearer, HANDOVER_MS_MAX, issuerOf, type Redemption } from "./tickets.ts";
+
+interface Parts {
+  readonly links: Pick<Links, "nodeId" | "session">;
+  readonly outboxes: Pick<Outboxes, "open">;
+  readonly channels: Pick<Channels, "transfers" | "closed">;
+  readonly connections: Pick<OwnConnections, "adopt">;
+  /** Calls `Departures.redeem` and `Departures.release` of other nodes. */
+  readonly requests: ChannelRequests;
+  readonly takesClients: () => boolean;
+}
+
+/** The new node's part in a move without loss: see README.md. */
+export class Arrivals {
+  readonly #parts: Parts;
+  /** The connections that get publications already, but are not registered yet. By connectionId. */
+  readonly #standbys = new Map<string, LocalConnection>();
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** Redeems a client's ticket at its issuer. Rejects with `unauthorized` if the issuer refuses it. */
+  async redeem(ticket: string, bearer: Bearer): Promise<CarriedConnection> {
+    const { links, requests } = this.#parts;
+    const issuer = issuerOf(ticket);
+    // Also refuses this node's own tickets, which a load balancer may bring back.
+    if (links.session(issuer)?.capabilities.has(MOVE_CAPABILITY) !== true) {
+      throw new FlotillaError("not-found", `cannot move: ${shown(issuer)} is not another node; try again`);
+    }
+    const redemption: Redemption = { ...bearer, ticket, nodeId: links.nodeId };
+    return await requests.call(issuer, "redeem", redemption) as CarriedConnection;
+  }
+
+  /**
+   * Subscribes the new connection, and registers it once the old one has all earlier publications. Calls `registered`
+   * in the same turn. If the call rejects, the old node keeps the connection.
+   */
+  async takeOver(
+    ticket: string,
+    { connectionId, subscriptions }: CarriedConnection,
+    details: ConnectionDetails,
+    sink: ConnectionSink,
+    registered: () => void,
+  ): Promise<void> {
+    const { channels, connections, outboxes, requests, takesClients } = this.#parts;
+    // Two connections with one id share their entries in the table of members, so the earlier one must leave first.
+    this.#giveUp(this.#standbys.get(connectionId));
+    const standby = { connectionId, handle: 0, details, outbox: outboxes.open(sink), provided: false };
+    this.#standbys.set(connectionId, standby);
+    try {
+      await channels.transfers.standBy(standby, subscriptions);
+      await requests.call(issuerOf(ticket), "release", ticket, { timeoutMs: HANDOVER_MS_MAX });
+      if (!standby.outbox.open || !takesClients()) {
+        throw new FlotillaError(
+          "closed",
+          "cannot move: the new connection or its node is closing; try again",
+        );
+      }
+      connections.adopt(standby);
+    } catch (thrown) {
+      this.#giveUp(standby);
+      throw thrown;
+    }
+    this.#standbys.delete(connectionId);
+    channels.transfers.endStandby(standby);
+    registered();
+  }
+
+  /** Must be called when the socket that was passed to `takeOver()` has closed. */
+  closed(connectionId: string, sink: ConnectionSink): void {
+    const standby = this.#standbys.get(connectionId);
+    if (standby?.outbox.sink === sink) this.#giveUp(standby);
+  }
+
+  #giveUp(standby: LocalConnection | undefined): void {
+    if (standby === undefined || this.#standbys.get(standby.connectionId) !== standby) return;
+    const { channels } = this.#parts;
+    this.#standbys.delete(standby.connectionId);
+    standby.outbox.closed();
+    channels.transfers.endStandby(standby);
+    channels.closed(standby);
+  }
+}
