@@ -19,8 +19,8 @@ export class Visitors {
     for (const client of this.#clients) {
       let lostAt = 0;
       client.on("disconnect", () => void (lostAt = performance.now()));
-      client.on("reconnect", () => {
-        this.#worstGapMs = Math.max(this.#worstGapMs, performance.now() - lostAt);
+      client.on("reconnect", ({ moved }) => {
+        if (moved !== true) this.#worstGapMs = Math.max(this.#worstGapMs, performance.now() - lostAt);
       });
     }
   }
@@ -47,7 +47,8 @@ export class Visitors {
       );
     });
     lines.push(`  ${await left}`);
-    lines.push(`  no client was disconnected for more than ${Math.ceil(this.#worstGapMs)} ms`);
+    const gap = this.#worstGapMs === 0 ? "" : ` for more than ${Math.ceil(this.#worstGapMs)} ms`;
+    lines.push(`  no client was disconnected${gap}`);
     return { where: before, lines };
   }
 

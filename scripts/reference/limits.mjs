@@ -82,6 +82,8 @@ export const LIMITS = {
     ["`peerTimeoutMs`", time(cluster.peerTimeoutMs), "the silent node is declared down"],
     ["a new node's search for the others", time(constant("JOIN_MS_MAX")), "it goes on without them"],
     ["`deadlineMs`", time(constant("DEADLINE_MS_DEFAULT")), "the remaining clients are redirected at once"],
+    ["the ticket of a moving client", time(constant("TICKET_MS")), "the client gets a new one"],
+    ["handing a client over to another node", time(constant("HANDOVER_MS_MAX")), "the client tries again"],
     ["members of the shared state", count(constant("MEMBERS_MAX")), "further nodes take no part"],
     ["a key, or the name of a lease", bytes(Math.min(constant("KEY_BYTES_MAX"), constant("LEASE_NAME_BYTES_MAX"))), "the call rejects"],
     ["a value", bytes(constant("VALUE_BYTES_MAX")), "`too-large`"],

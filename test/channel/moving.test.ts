@@ -25,7 +25,7 @@ test.each<[string, (cluster: Cluster, text: string) => Promise<Published>]>([
   ["a publication in a channel", (cluster, text) => cluster.channel("news").publish(text)],
   ["a message to its user", (cluster, text) => cluster.user("ann").publish(text)],
   ["a broadcast", (cluster, text) => cluster.broadcast(text)],
-])("a client that moves to another node does not get %s twice", async (_, publish) => {
+])("a client that is redirected to another node does not get %s twice", async (_, publish) => {
   const hub = new MemoryHub({ clock: systemClock, random: seededRandom(1) });
   await using a = await startNode(hub, "a");
   await using b = await startNode(hub, "b");
@@ -44,13 +44,48 @@ test.each<[string, (cluster: Cluster, text: string) => Promise<Published>]>([
   hub.block("a", "c");
   const first = publish(a.cluster, "first");
   await until("the first message from node b", () => heard.length === 1);
-  await b.cluster.drain();
+  await b.cluster.drain({ force: true });
   await until("the client on node c", () => client.nodeId === "c");
   hub.heal();
   await Promise.all([first, publish(a.cluster, "second")]);
   await until("the second message", () => heard.includes("second"));
   expect(heard).toEqual(["first", "second"]);
 });
+
+test.each([["old", "b"], ["new", "c"]])(
+  "a moving client misses nothing from a node whose link to the client's %s node is stalled",
+  async (_, stalled) => {
+    const hub = new MemoryHub({ clock: systemClock, random: seededRandom(1) });
+    await using a = await startNode(hub, "a");
+    await using b = await startNode(hub, "b");
+    await using c = await startNode(hub, "c");
+    await a.cluster.drain();
+    await using client = await connect(`${b.url}/ws`, { logger: silentLogger });
+    const news = client.channel("news"), heard: unknown[] = [], direct: unknown[] = [];
+    news.on("message", (data) => void heard.push(data));
+    client.on("message", (data) => void direct.push(data));
+    await news.subscribe();
+    const send = (text: string) =>
+      Promise.all([a.cluster.channel("news").publish(text), a.cluster.routeText(client.connectionId, text)]);
+
+    hub.block("a", stalled);
+    const sent = [send("first")], leaving = b.cluster.shutdown();
+    await until(
+      "node c has subscribed the client",
+      async () => (await c.cluster.channel("news").publish("")).connections === 2,
+    );
+    sent.push(send("second"));
+    // Leaves time for a handover that does not wait for node a.
+    await client.request("", { timeoutMs: 100 }).catch(() => {});
+    hub.heal();
+    await leaving;
+    await Promise.all([...sent, send("third")]);
+    await until("the third messages", () => heard.includes("third") && direct.includes("third"));
+    expect([heard.filter((text) => text !== ""), direct]).toEqual(
+      Array(2).fill(["first", "second", "third"]),
+    );
+  },
+);
 
 test.each<[string, (client: FlotillaClient) => Promise<unknown>]>([
   ["a publication", (client) => client.channel("news").publish("bye")],

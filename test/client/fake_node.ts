@@ -13,6 +13,7 @@ import {
   type FromClient,
   isLong,
   isPing,
+  KIND,
   type StreamHead,
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
@@ -71,6 +72,7 @@ export class FakeSocket implements StandardWebSocket {
 
   send(data: string | Bytes): void {
     if (typeof data === "string") this.texts.push(data);
+    else if (data[0] === KIND.capabilities) return;
     else if (!isPing(data) && !isLong(data)) this.frames.push(decodeFromClient(data.slice()));
     else {
       this.pings++;

@@ -104,7 +104,7 @@ function clientsThatMove(): void {
         [...Array(sent).keys()].map(String),
       );
       expect(report).toMatchObject({ moved: 1, refused: 0, timedOut: 0 });
-      expect(events).toEqual(["disconnect 1001", `reconnect alice at ${client.nodeId}`]);
+      expect(events).toEqual([`reconnect alice at ${client.nodeId}`]);
       expect(await b.cluster.routeText("alice", "welcome")).toBe(true);
       await until("the message has arrived", () => events.at(-1) === "message welcome");
     },

@@ -119,7 +119,6 @@ describe.skipIf(withoutBrowser)("a page with the SDK", () => {
           `connect ${id} at near`,
           "message hello",
           `stream of ${STREAM_BYTES}`,
-          "disconnect 1001",
           `reconnect ${id} at far`,
           "message hello",
           `stream of ${STREAM_BYTES}`,

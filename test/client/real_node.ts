@@ -8,6 +8,7 @@ import {
   encodeOpen,
   type FromClient,
   isLong,
+  KIND,
   type StreamHead,
   SUBPROTOCOL,
 } from "../../src/client_protocol.ts";
@@ -38,7 +39,7 @@ export class RealConnection implements SocketEvents {
 
   message(data: string | Bytes): void {
     if (typeof data === "string") return void this.socket.send(data);
-    if (isLong(data)) return;
+    if (isLong(data) || data[0] === KIND.capabilities) return;
     const frame = decodeFromClient(data);
     if (frame.kind === "message") return void this.socket.send(encodeMessage(frame.payload));
     this.frames.push(frame);

@@ -18,6 +18,31 @@ export interface Guard {
 export const GUARDS: readonly Guard[] = [
   // --- Authentication and rights ---
   {
+    harm: "another user takes a moving client's connection over with a stolen ticket",
+    file: "src/cluster/departures.ts",
+    guard: "if (!isSameUser(redemption, { userId, givenId })) throw invalidTicket();",
+    instead: "",
+    testFile: "test/cluster/tickets.test.ts",
+    testName: "a stolen ticket is useless to another user, and its owner can still use it",
+  },
+  {
+    harm: "a ticket is redeemed twice",
+    file: "src/cluster/departures.ts",
+    guard: "if (attempt.heir !== undefined) throw invalidTicket();",
+    instead: "",
+    testFile: "test/cluster/tickets.test.ts",
+    testName: "a ticket that is shown to two nodes at once holds at only one, and never again",
+  },
+  {
+    harm: "a moving client misses the publications that are still on their way to its old node",
+    file: "src/cluster/departures.ts",
+    guard: "await this.#parts.channels.barrier.passed();",
+    instead: "",
+    testFile: "test/channel/moving.test.ts",
+    testName: "a moving client misses nothing from a node whose link to the client's old node is stalled",
+    titlePart: "a moving client misses nothing from a node whose link",
+  },
+  {
     harm: "a handshake is accepted without a valid proof",
     file: "src/link/cluster_keys.ts",
     guard: 'return crypto.subtle.verify("HMAC", this.#proofKey, proof, proofInput(role, transcript));',

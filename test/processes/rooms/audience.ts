@@ -25,6 +25,7 @@ export class Listener {
     const client = this.#client = await connect(url, { logger: silentLogger, reconnectDelayMsMax: 500 });
     const room = client.channel(this.room);
     client.on("disconnect", () => this.#leave());
+    client.on("reconnect", () => this.#leave());
     client.on("close", () => this.#leave());
     room.on("subscribed", () => this.#join(client.nodeId));
     room.on("message", (data, { connectionId }) => this.#heard(Number(data), connectionId ?? ""));

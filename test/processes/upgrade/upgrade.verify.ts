@@ -123,6 +123,16 @@ test.each([["WebSockets", "disk"], ["WebSockets", "memory"], ["Redis", "disk"]])
       }
       await expectWhole(clients);
     }
+    // Once all nodes are new, a restart disconnects only the old SDKs.
+    const disconnected = [];
+    for (const { id, client } of clients) client.on("disconnect", () => disconnected.push(id));
+    for (const [at, node] of runs.slice(-3).entries()) {
+      node.signal("SIGTERM");
+      expect((await node.ended()).code).toBe(0);
+      await start(ROOT, at);
+    }
+    await expectWhole(clients);
+    expect([...new Set(disconnected)].sort()).toEqual(["old-0", "old-1", "old-2"]);
     traffic.ends = true;
     await Promise.all(traffic.loops);
     const { faults, counts, received, missed, failedCalls } = traffic;
