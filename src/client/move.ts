@@ -67,6 +67,9 @@ export class Move {
 
   async #run(requests: Requests): Promise<void> {
     const old = this.#old, { signal } = this.#ended;
+    // If a slow request were still pending at the handover, the client could send nothing until its reply.
+    await requests.answered(old);
+    if (signal.aborted) return;
     const step = afterClose({ code: CLOSE.leaving, reason: "", redirect: this.#offer.url }, old.url);
     const next = await this.#dialler.dialToMove(step.kind === "redirect" ? step.url : undefined, signal);
     if (signal.aborted) return next.close(CLOSE.normal, "");

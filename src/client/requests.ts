@@ -33,6 +33,9 @@ interface Pending {
   connection: ServerConnection | undefined;
   /** Whether the request must not be repeated on another connection. */
   readonly isOnce: boolean;
+  /** Set if `answered()` waits for the request. `onEnd` resolves `ended`. */
+  ended?: Promise<void>;
+  onEnd?: () => void;
 }
 
 /** The requests of a client that have no reply yet. */
@@ -41,8 +44,6 @@ export class Requests {
   readonly #unsent: SendQueue;
   readonly #pending = new Map<number, Pending>();
   #lastNumber = 0;
-  /** Set while `answered()` waits. */
-  #onSettled: (() => void) | undefined;
 
   constructor(settings: ClientSettings, unsent: SendQueue) {
     this.#settings = settings;
@@ -75,7 +76,7 @@ export class Requests {
         if (reply instanceof FlotillaError) reject(reply);
         else resolve(reply);
         pending.connection?.leaveIfDone();
-        this.#onSettled?.();
+        pending.onEnd?.();
       };
       const abort = (): void => settle(failure("aborted", "the signal was aborted"));
       const timer = clock.timer(timeoutMs, () => {
@@ -128,16 +129,12 @@ export class Requests {
     return false;
   }
 
-  /** Resolves when no request on `connection` awaits a reply. A later call replaces this one, which then never resolves. */
-  answered(connection: ServerConnection): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onSettled = () => {
-        if (this.isWaitingFor(connection)) return;
-        this.#onSettled = undefined;
-        resolve();
-      };
-      this.#onSettled();
-    });
+  /** Resolves when the requests that `connection` has carried so far have ended. */
+  async answered(connection: ServerConnection): Promise<void> {
+    const sent = [...this.#pending.values()].filter((pending) => pending.connection === connection);
+    await Promise.all(
+      sent.map((pending) => pending.ended ??= new Promise((resolve) => pending.onEnd = resolve)),
+    );
   }
 
   /**

@@ -93,12 +93,13 @@ export class Rebalance {
       if (moved === count || considered++ === STEP_CONSIDERED_MAX) return;
       this.#consideredHandle = connection.handle;
       const { connectionId, details: { endpoint, ownId }, outbox } = connection;
-      if (!outbox.open || outbox.openRequests > 0 || streams.isBusy(outbox)) continue;
+      const canMove = target !== undefined && departures.canMove(connection, target);
+      if (!outbox.open || (outbox.openRequests > 0 && !canMove) || streams.isBusy(outbox)) continue;
       // A slow upload could outlast the time that a redirected client gets for its last messages.
       if (outbox.sink.isUploading === true || departures.isMoving(connection)) continue;
       const url = redirects.urlAt(target, endpoint, ownId ? connectionId : null);
       if (!redirects.canSend(outbox.sink, url)) continue;
-      if (target !== undefined && url !== undefined && departures.canMove(connection, target)) {
+      if (canMove && url !== undefined) {
         let attempts = 1;
         departures.start(connection, url, () => attempts++ < ATTEMPTS_MAX ? url : undefined);
       } else redirects.send(connection, url);

@@ -137,6 +137,48 @@ test(
   PATIENCE_MS,
 );
 
+test(
+  "rebalancing moves a client after the reply to its slow request, and lets it send meanwhile",
+  async () => {
+    const answer = Promise.withResolvers<string>();
+    await using world = new MoveCluster({ rebalance: true }, { onRequest: () => answer.promise });
+    const clients = await connectAll(world, (await world.start("a")).url, 12);
+    const replies = Promise.all(clients.map(({ client }) => client.request("slow")));
+    await world.start("b");
+    // Rebalancing takes a step each second.
+    for (const end = performance.now() + 1_200; performance.now() < end; await sleep(50)) {
+      for (const { client } of clients) {
+        expect(await client.send("", { acknowledge: true })).toBe(
+          "acknowledged",
+        );
+      }
+    }
+    answer.resolve("done");
+    expect(await replies).toEqual(Array(12).fill("done"));
+    await until("a client has moved", () => clients.some(({ events }) => events[0] === "moved to b"));
+  },
+  PATIENCE_MS,
+);
+
+test(
+  "a message to the new node does not overtake those that wait for a slow handler on the old one",
+  async () => {
+    await using world = new MoveCluster();
+    const a = await world.start("a", {}, {
+      onMessage: (id, data) => sleep(100).then(() => world.hear(id, data)),
+    });
+    await world.start("b");
+    const { client } = await world.connect(`${a.url}/ws`);
+    client.on("reconnect", () => client.send("third"));
+    client.send("first");
+    client.send("second");
+    await a.cluster.shutdown();
+    await until("all have arrived", () => world.heard.get(client.connectionId)?.length === 3);
+    expect(world.heard.get(client.connectionId)).toEqual(["first", "second", "third"]);
+  },
+  PATIENCE_MS,
+);
+
 test("the old connection serves on while the new node refuses the client", async () => {
   await using world = new MoveCluster();
   let refusals = 0;

@@ -95,8 +95,14 @@ test("a ticket that is shown to two nodes at once holds at only one, and never a
   const { old, ticket } = await ticketFrom(a, "user=ann");
   const both = [b, c].map(({ url }) => new Speaker(`${url}/ws?user=ann`, [SUBPROTOCOL, MOVE_SUBPROTOCOL]));
   for (const speaker of both) await speaker.frame("hello");
+  let opened = 0;
+  for (const { cluster } of [b, c]) cluster.on("connectionopen", () => opened++);
   for (const { socket } of both) socket.send(encodeTicket(ticket));
-  await until("one was closed", () => both.some(({ closeCode }) => closeCode !== undefined));
+  const hasBothClaims = (): boolean => opened === 2;
+  await until(
+    "the nodes have decided",
+    () => both.some(({ closeCode }) => closeCode !== undefined) || hasBothClaims(),
+  );
   expect(both.map(({ closeCode }) => closeCode).sort()).toEqual([4001, undefined]);
   await old.frame("moved");
   expect(await (await show(ticket, c, "user=ann")).closed()).toBe(4001);
