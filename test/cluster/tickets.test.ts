@@ -104,7 +104,8 @@ test("a ticket that is shown to two nodes at once holds at only one, and never a
     () => both.some(({ closeCode }) => closeCode !== undefined) || hasBothClaims(),
   );
   expect(both.map(({ closeCode }) => closeCode).sort()).toEqual([4001, undefined]);
-  await old.frame("moved");
+  await until("the old connection has an answer", () => old.has("moved") || old.closeCode !== undefined);
+  expect([old.has("moved"), opened]).toEqual([true, 1]);
   expect(await (await show(ticket, c, "user=ann")).closed()).toBe(4001);
 });
 
